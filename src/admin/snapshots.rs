@@ -46,6 +46,9 @@ pub struct SnapshotArguments {
     /// Delete the snapshot from the nodes' disks once it is uploaded, if a restore would accept the backup.
     #[arg(long, requires = "to")]
     drop: bool,
+    /// Succeed if this keyspace could be restored, even if others lack replicas.
+    #[arg(long, value_name = "KEYSPACE", conflicts_with_all = ["drop", "of", "kt_list"])]
+    require: Option<String>,
     /// Fail if a node is down, its upload keeps failing, or the location does not respond, for this many seconds.
     /// A slow upload is no failure.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
@@ -103,7 +106,10 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
     if taken["host_ids"].is_array() {
         let kept = || format!("the snapshot {name} is not complete; it is kept, and the nodes continue with it");
         wait_for_nodes(node, &name, &taken, Duration::from_secs(patience)).with_context(kept)?;
-        let checked = node.get(&format!("/v1/snapshots/check?name={name}&patience={patience}")).with_context(kept)?;
+        let required =
+            arguments.require.as_deref().map(|name| format!("&keyspace={}", escaped(name))).unwrap_or_default();
+        let checked =
+            node.get(&format!("/v1/snapshots/check?name={name}&patience={patience}{required}")).with_context(kept)?;
         check_same_snapshot(&checked, &taken)?;
     } else if arguments.to.is_some() {
         bail!(

@@ -9,6 +9,20 @@ const VIEW: &str = "CREATE MATERIALIZED VIEW shop.by_id AS SELECT * FROM shop.or
                     PRIMARY KEY (id, customer)";
 
 impl Shop {
+    /// Follows the advice in the refusal of a command, and repeats the command.
+    fn follow_advice(&self, words: &[&str]) -> String {
+        let node = self.cluster.address(0);
+        let (refusal, mut words) = (admin_refused(node, words), words.to_vec());
+        for advised in refusal.split('`').skip(1).step_by(2) {
+            match advised.strip_prefix("starling admin ") {
+                Some(command) => _ = admin_ok(node, &Vec::from_iter(command.split(' '))),
+                None if advised.starts_with("--") => words.extend(advised.split(' ')),
+                None => self.run(&advised.replace("; ", ";\n")),
+            }
+        }
+        admin_ok(node, &words)
+    }
+
     /// The definitions in a keyspace without its name, and the rows of its table.
     fn state(&self, keyspace: &str) -> (String, Vec<String>) {
         let select = format!("SELECT JSON * FROM {keyspace}.orders");
@@ -75,21 +89,10 @@ fn the_advice_to_replace_a_table_works_without_an_automatic_snapshot() {
     let refusal = admin_refused(node, &["restore", "base", "shop.orders", "--until", "2020-01-01T00:00:00Z"]);
     assert!(refusal.contains("outside the interval") && !refusal.contains("DROP"), "{refusal}");
 
-    let follow_advice = |words: &[&str]| {
-        let (refusal, mut words) = (admin_refused(node, words), words.to_vec());
-        for advised in refusal.split('`').skip(1).step_by(2) {
-            match advised.strip_prefix("starling admin ") {
-                Some(command) => _ = admin_ok(node, &Vec::from_iter(command.split(' '))),
-                None if advised.starts_with("--") => words.extend(advised.split(' ')),
-                None => shop.run(&advised.replace("; ", ";\n")),
-            }
-        }
-        admin_ok(node, &words)
-    };
-    let printed = follow_advice(&["restore", "base", "shop.orders", "--until", &time]);
+    let printed = shop.follow_advice(&["restore", "base", "shop.orders", "--until", &time]);
     assert!(printed.contains(" 2 partitions"), "{printed}");
     assert_eq!(shop.state("shop"), state);
-    assert!(follow_advice(&["restore", "base", "shop.orders"]).contains("build them again with an initial scan"));
+    assert!(shop.follow_advice(&["restore", "base", "shop.orders"]).contains("build them again with an initial scan"));
     assert_eq!(rebuild(&shop.export("shop.orders --initial-scan")), saved.1);
     assert_eq!(shop.state("shop"), saved);
 }
@@ -113,4 +116,38 @@ fn a_restore_says_that_it_could_not_start_the_stream() {
     shop.run("DROP TABLE shop.orders;\nCREATE TABLE shop.orders_changes (id int PRIMARY KEY)");
     let printed = shop.restore("base", &time, "shop");
     assert!(printed.contains("shop.orders has no change stream, because the name orders_changes"), "{printed}");
+}
+
+#[test]
+fn a_lowered_ttl_alone_leaves_no_gap_in_the_stream() {
+    let shop = Shop::with_orders("streams-lowered-ttl", 1, "");
+    admin_ok(shop.cluster.address(0), &["snapshot", "--name", "base"]);
+    shop.insert("ada", 0..2, "");
+    let (time, state) = (shop.moment(), shop.state("shop"));
+    for ttl_s in [1, 86_400] {
+        shop.wait_until_complete("shop.orders");
+        shop.run(&format!("ALTER TABLE shop.orders WITH cdc = {{'ttl': {ttl_s}}}"));
+    }
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    shop.restore("base", &time, "rescue");
+    assert_eq!(shop.state("rescue"), state);
+    assert_eq!(rebuild(&shop.export("shop.orders")), state.1);
+}
+
+#[test]
+fn the_advice_to_replace_a_table_works_while_another_keyspace_lacks_a_replica() {
+    let mut shop = Shop::with_orders("streams-replace-outage", 3, "");
+    let node = shop.cluster.address(0);
+    shop.run("CREATE KEYSPACE scratch WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    shop.run("CREATE TABLE scratch.t (k int PRIMARY KEY)");
+    admin_ok(node, &["snapshot", "--name", "base"]);
+    shop.insert("ada", 0..2, "");
+    let (time, state) = (shop.moment(), shop.state("shop"));
+    shop.cluster.node(2).stop();
+    wait_until("the node is down", || admin_ok(node, &["status"]).matches("UN ").count() == 2);
+    for keyspace in ["scratch", "absent"] {
+        assert!(admin_refused(node, &["snapshot", "--name", keyspace, "--require", keyspace]).contains("not complete"));
+    }
+    shop.follow_advice(&["restore", "base", "shop.orders", "--until", &time]);
+    assert_eq!(shop.state("shop"), state);
 }

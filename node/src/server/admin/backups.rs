@@ -108,7 +108,7 @@ async fn progress(State(backups): Shared, RawQuery(query): RawQuery) -> Response
 
 async fn check(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
     let (node, world, query) = (backups.node.clone(), backups.world.clone(), query.as_deref());
-    let checked = async { snapshots::check(node, world, name(query), patience(query)?).await };
+    let checked = async { snapshots::check(node, world, name(query), text(query, "keyspace"), patience(query)?).await };
     answer::<()>(Ok(checked.await))
 }
 

@@ -9,7 +9,8 @@ pub(super) struct Definitions {
     until: u64,
     before: Schema,
     after: Option<Schema>,
-    /// The stamp of a definition that was changed without a new stamp. Release 4 stamps only the changes of columns.
+    /// The stamp of a definition that was changed without a new stamp. Release 4 stamps only the changes of columns, and no release
+    /// stamps a lowered `ttl` of the stream.
     changed_after: Option<u64>,
 }
 

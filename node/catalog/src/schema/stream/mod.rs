@@ -86,6 +86,19 @@ impl Table {
         (&self.columns, &self.options, &self.indexes) == (&other.columns, &other.options, &other.indexes)
             && self.views.iter().map(unbuilt).eq(other.views.iter().map(unbuilt))
     }
+
+    /// Whether the stream reports the change from `old` to this table. It does not report that only its `ttl` was lowered: that report
+    /// would expire before the earlier changes, and the gap would block restores and new groups.
+    fn is_alteration_of(&self, old: &Table) -> bool {
+        if self.has_definition_of(old) {
+            return false;
+        }
+        let mut tables = [self.clone(), old.clone()];
+        if self.stream.iter().zip(&old.stream).any(|(new, old)| new.ttl_s < old.ttl_s) {
+            tables.iter_mut().for_each(|table| _ = table.options.texts.remove(OPTION));
+        }
+        !tables[0].has_definition_of(&tables[1])
+    }
 }
 
 impl Schema {
@@ -101,7 +114,7 @@ impl Schema {
                 None => stream.created_in_epoch = Some(epoch),
                 Some(old) if old.stream.is_none() => stream.enabled_in_epoch = epoch,
                 Some(old) if old.table != table.table => push_stamp(&mut stream.truncations, stamp),
-                Some(old) if !old.has_definition_of(table) || old_keyspace != new_keyspace => {
+                Some(old) if table.is_alteration_of(old) || old_keyspace != new_keyspace => {
                     push_stamp(&mut stream.alterations, stamp)
                 }
                 Some(_) => return None,

@@ -43,10 +43,10 @@ impl Job {
             ));
         }
         // An automatic snapshot would keep the stream too. But it depends on the settings and the free disk space of other nodes.
-        let snapshot = format!("before-restore-{}", metadata.epoch());
+        let (snapshot, keyspace) = (format!("before-restore-{}", metadata.epoch()), &table.keyspace);
         Err(format!(
             "{name} already exists: restore into another keyspace (--into NAME). To replace the table instead, save its change stream \
-             with `starling admin snapshot --name {snapshot} --ttl 7d`, run `{statements}`, and repeat this command with \
+             with `starling admin snapshot --name {snapshot} --ttl 7d --require {keyspace}`, run `{statements}`, and repeat this command with \
              `--changes-from {snapshot}`{grants}"
         ))
     }

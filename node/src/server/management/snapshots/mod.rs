@@ -84,11 +84,27 @@ pub async fn progress(node: Arc<Node>, world: Arc<World>, name: String) -> Resul
 }
 
 /// Checks that a restore would find enough checkpoints: in the backup location if there is one, or else on the nodes.
+/// With a `keyspace`, only that keyspace counts.
 ///
 /// # Errors
 /// If it would not, or there is no such snapshot.
-pub async fn check(node: Arc<Node>, world: Arc<World>, name: String, patience: Duration) -> Result<Value, Refused> {
-    let (metadata, snapshot) = find(&node, &name)?;
+pub async fn check(
+    node: Arc<Node>,
+    world: Arc<World>,
+    name: String,
+    keyspace: Option<String>,
+    patience: Duration,
+) -> Result<Value, Refused> {
+    let (metadata, mut snapshot) = find(&node, &name)?;
+    if let Some(keyspace) = keyspace {
+        if metadata.schema.keyspace(&keyspace).is_none() || !snapshot.of.is_empty() {
+            return Err(Refused::new(
+                StatusCode::BAD_REQUEST,
+                format!("the keyspace {keyspace} does not exist, or {name} has only some tables"),
+            ));
+        }
+        snapshot.of = vec![keyspace];
+    }
     let checked = status::check(&node, &world, &metadata, &snapshot, patience).await;
     world.uploads.backup_failures.fetch_add(u64::from(checked.is_err()), Ordering::Relaxed);
     checked.map_err(|error| Refused::new(StatusCode::CONFLICT, error))?;
