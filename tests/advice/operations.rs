@@ -75,3 +75,29 @@ fn a_table_with_a_full_outbox_takes_writes_and_keeps_its_rows_after_capture_is_e
     let keys: Vec<(i32,)> = client.runtime.block_on(keys.all()).unwrap();
     assert_eq!(keys.len(), rows as usize + 1);
 }
+
+#[test]
+fn replicas_move_between_datacenters_in_two_steps_in_an_older_format() {
+    let mut cluster = Cluster::with_long_timeouts("advice-datacenters");
+    for datacenter in ["east", "west"] {
+        let mut node = cluster.prepare(&[]);
+        node.set_environment("STARLING_DATACENTER", datacenter);
+        node.set_environment("STARLING_FORMAT_VERSION_MAX", "6");
+        cluster.add_prepared(node);
+    }
+    let client = Client::of(&cluster);
+    let run =
+        |text: &str| client.runtime.block_on(client.session.cql(text, ()).consistency(ConsistencyLevel::All).run());
+    let keyspace = |east, west| {
+        format!("KEYSPACE ks WITH replication = {{'class': 'NetworkTopologyStrategy', 'east': {east}, 'west': {west}}}")
+    };
+    client.run(&format!("CREATE {}", keyspace(1, 0)));
+    client.run("CREATE TABLE ks.t (k int PRIMARY KEY)");
+    (0..40).for_each(|key| _ = run(&format!("INSERT INTO ks.t (k) VALUES ({key})")).unwrap());
+    let wanted = format!("ALTER {}", keyspace(0, 1));
+    assert_says(&run(&wanted).unwrap_err().to_string(), "Raise the replication factors first");
+    client.run(&format!("ALTER {}", keyspace(1, 1)));
+    wait_until("the ranges have moved", || run(&wanted).is_ok());
+    admin_ok(cluster.address(0), &["decommission"]);
+    assert_eq!(Client::connect(cluster.address(1), None).lines("SELECT k FROM ks.t").len(), 40);
+}

@@ -17,7 +17,7 @@ const VERBS: &str = "alter |create |decommission |delete |drop |empty |insert |l
     write to |set it |set a |set cdc |run the same ";
 const BEFORE_CLAUSE: [&str; 8] = [". ", "; ", ": ", ", ", " or ", " and ", " then ", "first "];
 /// The titles of the sections that name no test.
-const WITHOUT_TEST: [&str; 3] = ["no advice", "changes neither data nor schema", "not followed: "];
+const WITHOUT_TEST: [&str; 2] = ["no advice", "changes neither data nor schema"];
 
 /// The string literals of a file outside its unit tests, each on one line. Raw strings are left out.
 fn literals(source: &Source, text: &str) -> Vec<String> {
