@@ -77,6 +77,9 @@ pub struct HintedHandoff {
 struct State {
     deliveries: BTreeMap<HostId, HintDelivery>,
     sent: HashMap<OperationId, SentHint>,
+    /// The replicas that have stored an unfinished hint, by its target and number. They do not get it again, or a rerouted hint would
+    /// need a moment at which no replica is overloaded.
+    stored_by: BTreeMap<(HostId, u64), Vec<HostId>>,
     next_sequence: u64,
     /// Targets whose hints could not be read, and until when that is not tried again.
     paused_until_us: BTreeMap<HostId, u64>,
@@ -90,6 +93,7 @@ struct SentHint {
     sent_us: u64,
     /// Those who have not answered.
     awaited: Vec<HostId>,
+    is_refused: bool,
 }
 
 struct HintAnswer {
@@ -132,6 +136,7 @@ impl HintedHandoff {
         let state = State {
             deliveries: BTreeMap::new(),
             sent: HashMap::new(),
+            stored_by: BTreeMap::new(),
             next_sequence: first_sequence,
             paused_until_us: BTreeMap::new(),
         };
@@ -169,7 +174,7 @@ impl HintedHandoff {
         if pending.is_empty() && state.deliveries.is_empty() {
             return false;
         }
-        let State { deliveries, sent, paused_until_us, .. } = &mut *state;
+        let State { deliveries, sent, stored_by, paused_until_us, .. } = &mut *state;
         let is_due = |target: &HostId| !paused_until_us.contains_key(target) && can_deliver(&cluster, *target);
         deliveries.retain(|target, _| {
             let hints_left = pending.iter().find(|(known, _)| known == target).map(|(_, summary)| summary.count);
@@ -183,6 +188,7 @@ impl HintedHandoff {
         let timeout_us = DeliverySettings::default().timeout_us;
         let is_awaited = |hint: &SentHint| now_us.saturating_sub(hint.sent_us) <= timeout_us;
         sent.retain(|_, hint| deliveries.contains_key(&hint.target) && is_awaited(hint));
+        stored_by.retain(|(target, _), _| deliveries.contains_key(target));
         let due: Vec<_> = pending.into_iter().filter(|(target, _)| is_due(target)).collect();
         for (target, summary) in due {
             if let Err(error) = self.deliver(&cluster, &mut state, target, summary, &mut sends) {
@@ -299,10 +305,23 @@ impl HintedHandoff {
         }
         for hint in delivery.to_send(now_us) {
             match self.route(cluster, target, &hint, now_ms) {
-                Route::To(hosts, fence) => {
+                Route::To(mut hosts, fence) => {
+                    let stored_by = state.stored_by.get(&(target, hint.number)).map_or(&[][..], Vec::as_slice);
+                    // The owners may have changed so that all have it. One more answer then ends the hint.
+                    if hosts.iter().any(|host| !stored_by.contains(host)) {
+                        hosts.retain(|host| !stored_by.contains(host));
+                    } else {
+                        hosts.truncate(1);
+                    }
                     let operation = ReplyOwner::Handoff.operation(state.next_sequence);
                     state.next_sequence += 1;
-                    let sent = SentHint { target, number: hint.number, sent_us: now_us, awaited: hosts.clone() };
+                    let sent = SentHint {
+                        target,
+                        number: hint.number,
+                        sent_us: now_us,
+                        awaited: hosts.clone(),
+                        is_refused: false,
+                    };
                     debug_assert!(!hosts.is_empty(), "a hint is sent to at least one replica");
                     debug_assert!(!state.sent.contains_key(&operation), "each hint in flight has its own operation id");
                     state.sent.insert(operation, sent);
@@ -314,6 +333,7 @@ impl HintedHandoff {
         }
         if let Some(finished) = delivery.finished() {
             hints.remove(target, finished.before, finished.count, finished.size_bytes)?;
+            state.stored_by.retain(|(of, number), _| *of != target || *number >= finished.before);
             delivery.forget(finished);
         }
         Ok(())
@@ -394,11 +414,19 @@ impl HintedHandoff {
             return;
         };
         hint.awaited.retain(|host| *host != from);
-        if outcome == DeliveryOutcome::Done && !hint.awaited.is_empty() {
-            return;
+        let (target, number, was_refused, is_last) =
+            (hint.target, hint.number, hint.is_refused, hint.awaited.is_empty());
+        hint.is_refused |= outcome == DeliveryOutcome::Refused;
+        if is_last {
+            state.sent.remove(&answer.operation);
         }
-        let (target, number) = (hint.target, hint.number);
-        state.sent.remove(&answer.operation);
+        match outcome {
+            DeliveryOutcome::Done if was_refused || !is_last => {
+                return state.stored_by.entry((target, number)).or_default().push(from);
+            }
+            DeliveryOutcome::Refused if was_refused => return,
+            DeliveryOutcome::Done | DeliveryOutcome::Refused => {}
+        }
         if let Some(delivery) = state.deliveries.get_mut(&target) {
             delivery.ended(answer.at_us, number, outcome);
         }

@@ -6,6 +6,7 @@ mod checker;
 mod every_message;
 mod expiry;
 mod future_data;
+mod hints;
 mod idle_streams;
 mod limits;
 mod moving_ranges;
