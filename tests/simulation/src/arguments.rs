@@ -209,6 +209,7 @@ impl Arguments {
             has_streams: self.with_streams,
             views: self.views,
             lacks_probes: self.without_probes,
+            has_only_readings: false,
             incident: self.incident,
         }
     }

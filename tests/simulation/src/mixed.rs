@@ -22,6 +22,8 @@ use crate::world::{Event, RunOptions, World};
 const PACE: u64 = 3;
 /// The default of `write_request_timeout`, in milliseconds.
 const DEFAULT_TIMEOUT_MS: u64 = 2_000;
+/// The interval of repair in seeds that purge. The repair watermark advances only as fast as the replicas are repaired.
+const PURGING_COMPARE_INTERVAL_MS: u64 = 6_000;
 /// The kinds of faults that a seed switches on and off.
 const FAULTS: [Feature; 5] =
     [Feature::NetworkFaults, Feature::Pauses, Feature::Crashes, Feature::DiskFaults, Feature::ClockJumps];
@@ -104,8 +106,7 @@ fn draw_shape(random: &mut Random, has_streams: bool) -> Shape {
         // A member that is never replaced would stop all range movements.
         replaces_lost: drawn.may_lose_disk,
         gets_replicas: false,
-        // The repair watermark advances only as fast as the replicas are repaired.
-        compare_interval_ms: if mix.purges { 6_000 } else { drawn.compare_interval_ms },
+        compare_interval_ms: if mix.purges { PURGING_COMPARE_INTERVAL_MS } else { drawn.compare_interval_ms },
         hashed_rows: 4 * drawn.hashed_rows,
         fault_pause_us: (200_000, random.between(1_000_000, 6_000_000)),
         pace: PACE,
@@ -191,6 +192,12 @@ impl World {
         let (shape, drawn) = loop {
             let mut shape = draw_shape(&mut random, !options.lacks_streams);
             let mut drawn: Vec<(Box<dyn Workload>, usize)> = Vec::new();
+            if options.has_only_readings {
+                shape.mix.iter_mut().for_each(|mix| mix.purges = true);
+                shape.compare_interval_ms = PURGING_COMPARE_INTERVAL_MS;
+                drawn.push(READINGS(&mut random, &mut shape));
+                break (shape, drawn);
+            }
             let (has_others, has_streams) = (options.views != ViewLoad::Only, options.has_streams);
             if has_others && !options.lacks_probes && draw_incident(&mut random, &mut shape, options.incident) {
                 drawn.push(Probes::drawn(&mut random, &mut shape));

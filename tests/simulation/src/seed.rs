@@ -93,6 +93,8 @@ pub struct RunOptions {
     pub views: crate::ViewLoad,
     /// The scenario `mixed` checks neither availability nor moving rows, which saves time.
     pub lacks_probes: bool,
+    /// Whether the scenario `mixed` has only the time series, and purges often.
+    pub has_only_readings: bool,
     /// Every seed of the scenario `mixed` has this incident, and no workload but the probes of availability.
     pub incident: Option<crate::Incident>,
 }

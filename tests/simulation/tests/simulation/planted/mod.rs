@@ -1,6 +1,8 @@
 //! Every planted bug is found within a few seeds, and does no harm without faults: `cargo t --test simulation planted::`.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod windows;
+
 use starling_planted::{Bug, Scenario};
 use starling_simulation::log::LogWorld;
 use starling_simulation::{Feature, Focus, Report, RunOptions, ViewLoad, World, has_overflow_checks};
