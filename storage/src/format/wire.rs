@@ -89,7 +89,23 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Decodes up to eight bytes at once, which covers timestamps and expiries.
     fn long_varint(&mut self) -> Result<u64, FormatError> {
+        let word = self.rest.first_chunk().map_or(u64::MAX, |bytes| u64::from_le_bytes(*bytes));
+        let ends = !word & 0x8080_8080_8080_8080;
+        let last = ends.trailing_zeros() as usize / 8;
+        if ends == 0 || (word >> (8 * last)) as u8 == 0 {
+            return self.varint_by_bytes();
+        }
+        self.rest = &self.rest[last + 1..];
+        let word = word & (ends ^ (ends - 1));
+        let word = word & 0x007F_007F_007F_007F | (word & 0x7F00_7F00_7F00_7F00) >> 1;
+        let word = word & 0x0000_3FFF_0000_3FFF | (word & 0x3FFF_0000_3FFF_0000) >> 2;
+        Ok(word & 0x0FFF_FFFF | (word >> 32) << 28)
+    }
+
+    #[inline(never)]
+    fn varint_by_bytes(&mut self) -> Result<u64, FormatError> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -157,5 +173,19 @@ pub(crate) fn check_ascending<T: PartialOrd>(before: Option<&T>, next: &T) -> Re
     match before {
         Some(before) if before >= next => Err(FormatError::Malformed("keys not ascending")),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn both_ways_of_decoding_a_varint_agree(head in proptest::collection::vec(0x80..=0xFF_u8, 0..11), is_zero: bool, tail: Vec<u8>) {
+            let bytes = [head, vec![0; is_zero.into()], tail].concat();
+            let (mut quick, mut slow) = (Reader::borrowing(&bytes), Reader::borrowing(&bytes));
+            assert_eq!((quick.varint(), quick.remaining()), (slow.varint_by_bytes(), slow.remaining()));
+        }
     }
 }
