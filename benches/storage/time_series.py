@@ -13,6 +13,7 @@ away       the share of 60 MB of expired values that stays while one node of thr
 import json
 import os
 import random
+import statistics
 import struct
 import sys
 import time
@@ -122,7 +123,7 @@ def with_and_without_ttl(starling: str, create: Callable[[Client, str], Load], r
 
 def steady(starling: str) -> Figures:
     """A window has a sixth of the TTL. So the size after six windows is that of the live rows."""
-    window_s, rate = int(os.environ.get("WINDOW_S", "5")), int(10_000 * SCALE)
+    window_s, rate = int(os.environ.get("WINDOW_S", "20")), int(10_000 * SCALE)
     with cluster(starling, 1, anti_entropy_interval="5s") as (client, (node,)):
         load = sensor_load(client, f"default_time_to_live = {6 * window_s} AND gc_grace_seconds = 10")
         sizes, costs = [], []
@@ -132,7 +133,9 @@ def steady(starling: str) -> Figures:
             node.admin("flush")
             sizes.append(node.disk_bytes())
             costs.append((node.cpu_us() - before) / rate / window_s)
-        return {"peak_disk_ratio": max(sizes) / sizes[5], "third_us_per_row": costs[2], "last_us_per_row": costs[-1]}
+        ratios = [size / sizes[5] for size in sizes[6:]]
+        figures = {"peak_disk_ratio": max(ratios), "median_disk_ratio": statistics.median(ratios)}
+        return figures | {"third_us_per_row": costs[2], "last_us_per_row": costs[-1]}
 
 
 def away(starling: str) -> Figures:
