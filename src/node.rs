@@ -16,6 +16,7 @@ const TIGHT_MEMORY_BYTES: u64 = 1 << 30;
 pub struct NodeArguments {
     config: Option<PathBuf>,
     flags: Flags,
+    damaged_files: Vec<PathBuf>,
 }
 
 impl NodeArguments {
@@ -24,6 +25,10 @@ impl NodeArguments {
         let (settings, remarks) = Settings::load_with_remarks(self.config.as_deref(), &self.flags)?;
         if settings.memory_limit.is_some_and(|limit| limit.bytes < TIGHT_MEMORY_BYTES) {
             starling_allocator::return_freed_memory_soon().context("cannot configure jemalloc")?;
+        }
+        #[allow(clippy::print_stderr, reason = "the node's log has not begun")]
+        if !self.damaged_files.is_empty() {
+            eprintln!("{}", starling_node::server::discard_damaged_blocks(&settings, &self.damaged_files)?.join("\n"));
         }
         starling_node::server::run_node_with_remarks(settings, &remarks)
     }
@@ -35,8 +40,13 @@ impl Args for NodeArguments {
         let config = config.help("Settings file in YAML, which may be a cassandra.yaml");
         let force = Arg::new("force").long("force").action(ArgAction::SetTrue);
         let force = force.help("Replace a dead member even if it held the only copy of some data");
+        let damaged =
+            Arg::new("damaged").long("discard-damaged").value_name("FILE").value_parser(value_parser!(PathBuf));
+        let damaged = damaged
+            .action(ArgAction::Append)
+            .help("First discard the damaged blocks of this data file, so that repair replaces them");
         let settings = Settings::declared();
-        settings.iter().fold(command.arg(config).arg(force), |command, setting| match setting.flag {
+        settings.iter().fold(command.arg(config).arg(force).arg(damaged), |command, setting| match setting.flag {
             // A flag may stand for several settings.
             Some((flag, _)) if command.get_arguments().any(|argument| argument.get_id() == flag) => {
                 command.mut_arg(flag, |argument| {
@@ -77,7 +87,8 @@ impl FromArgMatches for NodeArguments {
         };
         let force = matches.get_flag("force").then(|| ("accept_data_loss", vec![OsString::from("true")]));
         let flags = Settings::declared().iter().filter_map(given).chain(force).collect();
-        Ok(NodeArguments { config: matches.get_one("config").cloned(), flags })
+        let damaged_files = matches.get_many("damaged").into_iter().flatten().cloned().collect();
+        Ok(NodeArguments { config: matches.get_one("config").cloned(), flags, damaged_files })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -15,6 +15,7 @@ pub mod hints;
 pub mod index;
 pub mod key;
 pub mod live;
+mod lost_span;
 pub mod merge;
 pub mod model;
 pub mod packed;

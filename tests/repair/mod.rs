@@ -3,6 +3,7 @@
 
 mod altered;
 mod cost;
+mod damaged_block;
 mod healing;
 mod large_row;
 mod purging;

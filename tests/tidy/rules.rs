@@ -412,6 +412,7 @@ pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/file_index/src/compression.rs", "docs/decisions/0014-data-files.md"),
     ("storage/file_index/src/lib.rs", "docs/decisions/0014-data-files.md"),
     ("storage/file_index/src/rows.rs", "docs/decisions/0025-columns.md"),
+    ("storage/file_index/src/single_file.rs", "docs/decisions/0027-damaged-blocks.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),
     ("node/allocator/src/lib.rs", "docs/decisions/0002-dependencies.md"),
     ("node/time_slice/src/linux.rs", "docs/decisions/0009-time-slices.md"),

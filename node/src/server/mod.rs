@@ -16,6 +16,9 @@ mod management;
 pub mod native;
 mod platform;
 
+#[cfg(feature = "rocksdb")]
+#[doc(hidden)]
+pub use lifecycle::damaged_blocks::discard_damaged_blocks;
 pub use lifecycle::running::{Running, StopSignals, start_node};
 pub use machine::audit_log;
 #[doc(hidden)]

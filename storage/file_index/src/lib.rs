@@ -8,6 +8,8 @@
 mod compression;
 #[doc(hidden)]
 pub mod rows;
+#[doc(hidden)]
+pub mod single_file;
 
 pub use compression::skip_incompressible;
 use rocksdb::{AsRawPtr, Options};

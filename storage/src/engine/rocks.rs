@@ -5,6 +5,7 @@
 
 mod background;
 mod checkpoints;
+mod damaged_blocks;
 mod damaged_log;
 mod disk_use;
 mod encryption;
@@ -98,6 +99,14 @@ impl Default for RocksSettings {
 /// Accepts an incomplete record at the very end of the log, which was never acknowledged. Any other damage is an error.
 const WHOLE_LOG: DBRecoveryMode = DBRecoveryMode::TolerateCorruptedTailRecords;
 
+/// What a store is opened for.
+#[derive(Clone, Copy)]
+enum Opening {
+    Running(Option<Volume>),
+    /// No compaction starts by itself, and a file may have fewer entries than its properties say.
+    Discarding,
+}
+
 /// The engine on RocksDB.
 pub struct RocksEngine {
     db: Database,
@@ -147,8 +156,12 @@ impl RocksEngine {
         settings: &RocksSettings,
         keys: &Keys,
     ) -> Result<Self, EngineError> {
+        Self::open_for(Opening::Running(volume), path, settings, keys)
+    }
+
+    fn open_for(opening: Opening, path: &Path, settings: &RocksSettings, keys: &Keys) -> Result<Self, EngineError> {
         let checked = super::records::check(path, keys);
-        let recovery = match checked.and_then(|()| Self::open_with(volume, path, settings, keys, WHOLE_LOG)) {
+        let recovery = match checked.and_then(|()| Self::open_with(opening, path, settings, keys, WHOLE_LOG)) {
             Err(EngineError::Corrupt(_))
                 if settings.may_lose_tail && super::records::is_only_end_damaged(path, keys)? =>
             {
@@ -158,11 +171,11 @@ impl RocksEngine {
             Err(EngineError::Full(_)) if orphans::remove(path, keys) => WHOLE_LOG,
             opened => return opened,
         };
-        Self::open_with(volume, path, settings, keys, recovery)
+        Self::open_with(opening, path, settings, keys, recovery)
     }
 
     fn open_with(
-        volume: Option<Volume>,
+        opening: Opening,
         path: &Path,
         settings: &RocksSettings,
         keys: &Keys,
@@ -170,10 +183,11 @@ impl RocksEngine {
     ) -> Result<Self, EngineError> {
         // Without a lock, unlike the LRU cache: each lookup asks it several times.
         let cache = Cache::new_hyper_clock_cache(settings.block_cache_bytes, 0);
-        let mut options = database_options(settings, keys)?;
+        let is_discarding = matches!(opening, Opening::Discarding);
+        let mut options = options::counting_database_options(settings, keys, !is_discarding)?;
         options.set_wal_recovery_mode(recovery);
         let mut background = BackgroundWrites::limit(&mut options)?;
-        if let Some(volume) = volume {
+        if let Opening::Running(Some(volume)) = opening {
             background.disk = DiskUse::before_open(path, volume, &background.trash);
         }
         let shape = background.disk.shape;
@@ -183,6 +197,7 @@ impl RocksEngine {
         for space in Space::ALL {
             let mut options = compacting_space_options(space, settings, &cache, (layout, &table_rules))?;
             shape.apply_to_space(&mut options, space, settings);
+            options.set_disable_auto_compactions(is_discarding);
             spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
         }
         spaces.extend(large_values::stored_family(path, &options, settings, &cache, shape)?);

@@ -410,7 +410,9 @@ impl Store {
                 self.reclaimer.drop_table(table.id, table.incarnation.checked_add(1))?;
                 self.purger.inboxes().forget(table);
                 gone += 1;
-                self.shared.stats.tables_dropped.fetch_add(1, Ordering::Relaxed);
+                // Repair may write to the trees of a table after its deletion. That table must not count again.
+                let had_rows = listed.as_ref().map_or(true, |listed| listed.contains(&table));
+                self.shared.stats.tables_dropped.fetch_add(had_rows.into(), Ordering::Relaxed);
             }
         }
         listed.map(|_| gone)

@@ -87,7 +87,7 @@ pub(crate) struct Windows {
     engine: Arc<dyn Engine>,
     /// Whether any table has had a layout since the start.
     is_used: AtomicBool,
-    /// A window is listed from before its first write until after its deletion. So a snapshot that is taken under this lock has no other.
+    /// A window is listed from before its first write until its drop. So a snapshot that is taken under this lock has no other.
     tables: ShardedLock<Arc<Tables>>,
     /// Locked while a layout is changed.
     next_number: Mutex<u32>,
@@ -130,6 +130,14 @@ impl Windows {
     pub fn parts_of(&self, table: TableRef) -> impl Iterator<Item = TableRef> + use<> {
         let windows = self.of(table).into_iter().map(move |window| TableRef { incarnation: window.number, ..table });
         [table].into_iter().chain(windows)
+    }
+
+    /// Whether any layout lists this window, as [`Windows::parts_of`] names it.
+    pub fn lists(&self, window: TableRef) -> bool {
+        self.tables()
+            .into_iter()
+            .filter(|table| table.id == window.id)
+            .any(|table| self.parts_of(table).any(|part| part == window))
     }
 
     /// A test whether the row with this clustering key goes with its window, and needs no purge of its own.
@@ -177,7 +185,7 @@ impl Windows {
         })
     }
 
-    /// Forgets a window whose rows are deleted.
+    /// Forgets a window whose deletion is queued.
     pub fn remove(&self, table: TableRef, number: u32) -> Result<(), EngineError> {
         self.change(table, |layout, _| layout.windows.retain(|window| window.number != number))
     }

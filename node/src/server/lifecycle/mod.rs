@@ -1,6 +1,8 @@
 //! Starts a node, finds its cluster, and stops the node.
 
 mod certificates;
+#[cfg(feature = "rocksdb")]
+pub mod damaged_blocks;
 pub mod drain;
 pub mod fresh_start;
 pub mod lost_tail;

@@ -207,10 +207,10 @@ fn background_jobs(settings: &Settings) -> i32 {
 }
 
 #[cfg(feature = "rocksdb")]
-fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
-    use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+pub(super) fn rocks_settings(settings: &Settings) -> starling_storage::engine::rocks::RocksSettings {
+    use starling_storage::engine::rocks::RocksSettings;
     let write_buffer_bytes = settings.memtable_size.bytes as usize / 3;
-    let rocks = RocksSettings {
+    RocksSettings {
         block_cache_bytes: settings.block_cache_size.bytes as usize,
         write_buffer_bytes,
         wal_bytes_max: (4 * write_buffer_bytes as u64).max(256 << 20),
@@ -220,7 +220,13 @@ fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
         may_lose_tail: !settings.seed_hosts.is_empty()
             || settings.seeds.iter().any(|seed| *seed != settings.told_address()),
         ..RocksSettings::default()
-    };
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+fn open_engine(dir: &Path, settings: &Settings) -> Result<Arc<dyn Engine>> {
+    use starling_storage::engine::rocks::RocksEngine;
+    let rocks = rocks_settings(settings);
     let keys = crate::server::machine::security::encryption_at_rest::load(&settings.storage_encryption_options)?;
     // The recovery may need the ballast's space. A node that runs on this directory already creates its ballast anew.
     crate::server::machine::disk::ballast::Ballast::of(dir).release().context("deleting the ballast file")?;

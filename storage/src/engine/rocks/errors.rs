@@ -2,9 +2,13 @@
 
 use std::path::Path;
 
+use parking_lot::Mutex;
 use rocksdb::ErrorKind;
 
 use crate::engine::EngineError;
+
+/// Further damaged files are not logged.
+const LOGGED_FILES_MAX: usize = 100;
 
 /// The error of a store that cannot be opened.
 pub(super) fn open_error(path: &Path, error: &rocksdb::Error) -> EngineError {
@@ -45,9 +49,28 @@ pub(super) fn engine_error(error: &rocksdb::Error) -> EngineError {
         ErrorKind::Corruption if message.contains("Blob") => {
             EngineError::Corrupt(message + " (in one of the *.blob files)")
         }
-        ErrorKind::Corruption => EngineError::Corrupt(message),
+        ErrorKind::Corruption => {
+            log_damaged_block(&message);
+            EngineError::Corrupt(message)
+        }
         _ if is_full(error.as_ref()) => EngineError::Full(message),
         _ => EngineError::Io(message),
+    }
+}
+
+/// Names the file of a damaged block, once. Repair and the scrub only count such errors.
+fn log_damaged_block(message: &str) {
+    static LOGGED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let place = message.strip_suffix("block_type = Data").and_then(|facts| facts.split_once("  in "));
+    let Some((path, _)) = place.and_then(|(_, place)| place.rsplit_once(" offset ")) else { return };
+    let mut logged = LOGGED.lock();
+    if logged.len() < LOGGED_FILES_MAX && !logged.iter().any(|known| known == path) {
+        logged.push(path.to_owned());
+        let name = path.rsplit('/').next().unwrap_or(path);
+        tracing::error!(
+            "{path} has a damaged block. Unless that file is part of a snapshot, restart this node with \
+             `--discard-damaged {name}`, so that repair replaces the block"
+        );
     }
 }
 

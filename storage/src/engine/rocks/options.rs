@@ -50,8 +50,19 @@ const INFO_LOG_BYTES_MAX: usize = 1 << 20;
 
 /// Options of the whole database.
 pub(super) fn database_options(settings: &RocksSettings, keys: &Keys) -> Result<Options, EngineError> {
-    // Otherwise each cursor would stay within one partition of a window. The crate has no setter for this option.
-    let options = Options::default().get_options_from_string("prefix_seek_opt_in_only=true");
+    counting_database_options(settings, keys, true)
+}
+
+/// With `counts_entries`, a compaction fails unless it has read as many entries as its files should have.
+pub(super) fn counting_database_options(
+    settings: &RocksSettings,
+    keys: &Keys,
+    counts_entries: bool,
+) -> Result<Options, EngineError> {
+    // Without the first option, each cursor would stay within one partition of a window. The crate has no setters for these options.
+    let options = Options::default().get_options_from_string(format!(
+        "prefix_seek_opt_in_only=true;compaction_verify_record_count={counts_entries}"
+    ));
     let mut options = options.map_err(|error| EngineError::Open(error.to_string()))?;
     options.create_if_missing(true);
     options.create_missing_column_families(true);

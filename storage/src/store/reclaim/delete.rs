@@ -6,7 +6,7 @@ use crate::engine::{Batch, Durability, Space};
 use crate::key;
 use crate::model::{TableId, TableRef};
 use crate::trees::{self, Interval, mark_changed};
-use crate::windows::{Window, is_window};
+use crate::windows::is_window;
 
 use super::queue::{Kind, Request};
 use super::{Reclaimer, StoreError};
@@ -24,31 +24,14 @@ impl Reclaimer {
         guards.iter_mut().for_each(LockedShard::touch_all);
         let last = TableRef { id, incarnation: keep.map_or(u32::MAX, |keep| keep.saturating_sub(1)) };
         for table in self.shared.windows.tables().into_iter().filter(|table| table.id == id && *table <= last) {
-            self.shared
-                .windows
-                .of(table)
-                .iter()
-                .try_for_each(|window| self.delete_window(table, window, Batch::new()))?;
+            for request in self.shared.windows.of(table).iter().map(|window| Self::request_for(table, window)) {
+                let deletion = self.range_deletion(&[(request.table, request.start, request.end)]);
+                self.write_and_reclaim(deletion, &[request], Durability::NoSync)?;
+            }
             self.shared.windows.forget(table)?;
         }
         let batch = Self::table_deletion(&start, &end);
         self.write_and_reclaim(batch, &[Request::whole(Kind::Dropped, last)], Durability::NoSync)
-    }
-
-    /// Deletes a closed window that has nothing but expired rows.
-    pub(in crate::store) fn drop_window(&self, table: TableRef, window: &Window) -> Result<(), StoreError> {
-        let (_guards, mut batch) = (self.shared.shards.lock_all(), Batch::new());
-        let mut marks = self.shared.trees.commit_marks();
-        marks.touch_purged_interval(table, &Interval::ALL, &mut batch);
-        marks.finish(&mut batch);
-        self.delete_window(table, window, batch)?;
-        Ok(self.shared.windows.remove(table, window.number)?)
-    }
-
-    fn delete_window(&self, table: TableRef, window: &Window, mut batch: Batch) -> Result<(), StoreError> {
-        let request = Request::whole(Kind::Cleared, TableRef { incarnation: window.number, ..table });
-        batch.append(self.range_deletion(&[(request.table, request.start, request.end)]));
-        self.write_and_reclaim(batch, &[request], Durability::NoSync)
     }
 
     /// The batch that deletes the rows, headers and Merkle trees of the tables in the engine keys `start..end`.

@@ -5,7 +5,9 @@
 
 mod delete;
 mod large_values;
+mod lost;
 mod queue;
+mod windows;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -130,10 +132,20 @@ impl Reclaimer {
     /// # Errors
     /// If the disk fails or is full. The ranges stay in the queue.
     pub fn reclaim_queued(&self, is_short: bool, must_stop: &dyn Fn() -> bool) -> Result<bool, StoreError> {
-        let (requests, deletions) = self.begin_pass();
+        let (mut requests, deletions) = self.begin_pass();
+        let windows = self.dropped_windows(requests.iter().map(|(request, _)| *request))?;
         // A snapshot from before a deletion keeps compactions from dropping the data, and must not see files vanish.
         if !self.shared.engine.wait_for_snapshots() {
             return Ok(false);
+        }
+        for window in windows {
+            if must_stop() {
+                return Ok(true);
+            }
+            if self.delete_window_files(&window, is_short)? {
+                self.finish(&window)?;
+                requests.retain(|(request, _)| *request != window);
+            }
         }
         let (mut deleted, large_bytes) = (Vec::new(), self.large_value_sizes(&requests));
         for (request, progress) in requests.iter().take_while(|_| !must_stop()) {
@@ -152,8 +164,7 @@ impl Reclaimer {
             return Ok(false);
         }
         let mut deleted_bytes: u64 = deleted.iter().map(|request| self.file_bytes_of(request)).sum();
-        let negligible_bytes = (self.shared.engine.size().disk_bytes / NEGLIGIBLE_SHARE).min(NEGLIGIBLE_BYTES_MAX);
-        let is_negligible = !is_short && deleted_bytes < negligible_bytes;
+        let is_negligible = !is_short && deleted_bytes < self.negligible_bytes();
         let is_interrupted = || must_stop() || self.queue.lock().deletions != deletions;
         let mut is_all_served = true;
         let mut waiting = Vec::new();
@@ -171,6 +182,10 @@ impl Reclaimer {
             }
         }
         Ok((self.collect_large_values(&waiting, &is_interrupted)? || is_interrupted()) && is_all_served)
+    }
+
+    fn negligible_bytes(&self) -> u64 {
+        (self.shared.engine.size().disk_bytes / NEGLIGIBLE_SHARE).min(NEGLIGIBLE_BYTES_MAX)
     }
 
     /// Writes a batch of deletions together with the requests to reclaim their space.

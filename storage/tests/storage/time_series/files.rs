@@ -6,20 +6,20 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use starling_ring::Token;
 use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
-use starling_storage::engine::{Durability, Engine, EngineError, Space};
+use starling_storage::engine::{Durability, Engine, Space};
 use starling_storage::model::{ReadCommand, ReadTarget};
-use starling_storage::store::{Store, StoreError};
+use starling_storage::store::Store;
 use starling_storage::table_options::StorageOptions;
 
 use super::{START_S, TTL_S, clustering, model, mutation, open, options, purge, row};
-use crate::common::read_all;
+use crate::common::{TABLE, read_all};
 
 pub fn rocks(directory: &Path) -> Arc<dyn Engine> {
     Arc::new(RocksEngine::open(directory, &RocksSettings::default()).unwrap())
 }
 
 /// Writes 1,000 rows of the ten seconds from a time on for each sensor, and flushes them.
-fn write(store: &Store, sensors: impl IntoIterator<Item = u8>, from_s: i64) {
+pub fn write(store: &Store, sensors: impl IntoIterator<Item = u8>, from_s: i64) {
     let times_ms = || (0..1_000).map(|number| from_s * 1_000 + number * 10);
     for sensor in sensors {
         let rows = times_ms()
@@ -72,7 +72,12 @@ fn thirty_windows_keep_the_size_of_their_live_rows_and_are_not_visited() {
         write(&store, 0..8, from_s);
         // The write that creates a window is in the purge index.
         assert!(purge(&store, from_s + 10) <= 1);
-        sizes.push(reclaim(&store));
+        reclaim(&store);
+        // A running compaction keeps the deleted files until it ends.
+        while store.engine().stats().unwrap().compactions_running > 0 {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        sizes.push(store.engine().space_bytes(Space::Rows));
     }
     assert!(sizes.iter().all(|size| *size * 10 <= sizes[5] * 13), "{sizes:?}");
 }
@@ -99,14 +104,52 @@ fn a_slice_reads_no_block_of_the_windows_without_its_partition() {
 }
 
 #[test]
-fn a_damaged_block_of_columns_is_an_error() {
+fn dropping_a_window_rewrites_no_finished_window() {
     let directory = tempfile::tempdir().unwrap();
-    write(&open(rocks(directory.path()), options(None)), 0..20, START_S);
-    let file =
-        rocks(directory.path()).sorted_files().unwrap().into_iter().find(|file| file.space == Space::Rows).unwrap();
-    let mut bytes = std::fs::read(directory.path().join(&file.name)).unwrap();
-    bytes[5_000] ^= 1;
-    std::fs::write(directory.path().join(file.name), bytes).unwrap();
-    let read = open(rocks(directory.path()), options(None)).read(&read_all());
-    assert!(matches!(read, Err(StoreError::Engine(EngineError::Corrupt(_)))));
+    let names = |store: &Store| {
+        let files = store.engine().sorted_files().unwrap().into_iter().filter(|file| file.space == Space::Rows);
+        Vec::from_iter(files.map(|file| file.name))
+    };
+    let store = open(rocks(directory.path()), options(Some(10)));
+    purge(&store, START_S);
+    (0..6).for_each(|window| write(&store, 0..8, START_S + 10 * window));
+    store.engine().compact().unwrap();
+    let before = names(&store);
+    let newest = (clustering((START_S + 75) * 1_000, false), row((START_S + 75) * 1_000_000, TTL_S, 1));
+    store.commit(&[mutation(0, vec![newest])], Durability::NoSync).unwrap();
+    purge(&store, START_S + 75);
+    drop(store);
+    let store = open(rocks(directory.path()), options(Some(10)));
+    reclaim(&store);
+    assert_eq!((before.len(), names(&store).iter().filter(|name| before.contains(name)).count()), (6, 5));
+    assert_eq!(store.reclaim_backlog().ranges, 0);
+}
+
+#[test]
+fn a_dropped_window_leaves_the_memtable_too() {
+    for is_short in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let store = open(rocks(directory.path()), options(Some(10)));
+        purge(&store, START_S);
+        write(&store, 0..2, START_S);
+        let late = (clustering(START_S * 1_000, false), row(START_S * 1_000_000, TTL_S, 1));
+        store.commit(&[mutation(3, vec![late])], Durability::NoSync).unwrap();
+        purge(&store, START_S + 100);
+        assert_eq!(store.reclaim_queued(is_short, &|| false), Ok(true));
+        store.flush().unwrap();
+        assert!(store.engine().sorted_files().unwrap().iter().all(|file| file.space != Space::Rows), "{is_short}");
+    }
+}
+
+#[test]
+fn a_dropped_table_counts_once_although_repair_writes_to_its_trees() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(rocks(directory.path()), options(Some(10)));
+    write(&store, 0..1, START_S);
+    store.set_tables(&[], TABLE.id.0 + 1);
+    for _ in 0..2 {
+        assert_eq!(store.drop_gone_tables(), Ok(1));
+        store.trees().raise_purge_horizon(TABLE, START_S).unwrap();
+    }
+    assert_eq!(store.stats().tables_dropped.load(std::sync::atomic::Ordering::Relaxed), 1);
 }

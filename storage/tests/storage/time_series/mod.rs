@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test panics where it fails")]
 
 #[cfg(feature = "rocksdb")]
+mod damage;
+#[cfg(feature = "rocksdb")]
 mod files;
 #[cfg(feature = "rocksdb")]
 mod lengths;
