@@ -99,7 +99,7 @@ impl Default for RocksSettings {
 /// Accepts an incomplete record at the very end of the log, which was never acknowledged. Any other damage is an error.
 const WHOLE_LOG: DBRecoveryMode = DBRecoveryMode::TolerateCorruptedTailRecords;
 
-/// What a store is opened for.
+/// The purpose for which a store is opened.
 #[derive(Clone, Copy)]
 enum Opening {
     Running(Option<Volume>),
