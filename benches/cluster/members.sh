@@ -4,15 +4,18 @@
 #   idle       no load
 #   paced      RATE writes per second; 30% of saturation if no RATE is given
 #   saturated  32 writes in flight
-# Usage: [CASES="idle paced saturated"] [KEYS=400000] [BASELINE_S=20] benches/cluster/members.sh STARLING [RATE]
+#   second     only a second node joins the first, and copies all data. It also prints the CPU time of the first repair
+# The data is loaded into one node and compacted. With FRESH=1, it is written to three nodes instead, and not compacted.
+# With READINGS, it is a time series of so many rows. LOADED names a directory that keeps the first node's data for further runs.
+# Usage: [CASES="idle paced saturated"] [KEYS=9000000] [VALUE_BYTES=200] [BASELINE_S=20] benches/cluster/members.sh STARLING [RATE]
 set -euo pipefail
 starling=${1:?usage: benches/cluster/members.sh STARLING [RATE]}
 read -r -a cases <<<"${CASES:-idle paced saturated}"
 for name in "${cases[@]}"; do
-    [[ $name =~ ^(idle|paced|saturated)$ ]] || { echo "CASES: $name is none of idle, paced, saturated" >&2; exit 2; }
+    [[ $name =~ ^(idle|paced|saturated|second)$ ]] || { echo "CASES: $name is none of idle, paced, saturated, second" >&2; exit 2; }
 done
 network=127.0.79
-keys=${KEYS:-400000}
+keys=${KEYS:-9000000}
 # The time limit of a join, and of a load.
 ready_s=900
 # The load begins this long before a join or a decommission, and ends this long after it.
@@ -28,7 +31,30 @@ received() { # NUMBER...
         awk '/^starling_stream_received_bytes_total/ { bytes += $2 } END { printf "%.0f\n", bytes }'
 }
 
-# Both set $bytes to the amount that was streamed.
+# The CPU time of all nodes so far, in seconds. A node that has exited counts as a child of this script.
+cpu_s() {
+    local number
+    {
+        awk '{ print $16 + $17 }' "/proc/$$/stat"
+        for number in 1 2 3 4; do awk '{ print $14 + $15 }' "/proc/${pids[$number]:-none}/stat" 2>/dev/null || true; done
+    } | awk -v hz="$(getconf CLK_TCK)" '{ ticks += $1 } END { print ticks / hz }'
+}
+
+admin() { # NUMBER ARGUMENT...
+    "$starling" admin --host "$network.$1" "${@:2}" >/dev/null
+}
+
+# These set $bytes to the amount that was streamed.
+join_second() {
+    start 2
+    bytes=$(received 2)
+}
+
+repair_second() {
+    admin 2 repair
+    settle
+}
+
 join_fourth() {
     start 4
     bytes=$(received 4)
@@ -37,17 +63,20 @@ join_fourth() {
 decommission_fourth() {
     local before
     before=$(received 1 2 3)
-    "$starling" admin --host "$network.4" decommission >/dev/null
+    admin 4 decommission
     bytes=$(($(received 1 2 3) - before))
 }
 
-# Runs one of those two, prints its duration and its rate, and sets $began and $ended.
+# Runs one of those, prints its duration and its rate, and sets $began and $ended.
 timed() { # NAME FUNCTION
+    local before_s
+    before_s=$(cpu_s)
     began=$(date +%s.%N)
     "$2"
     ended=$(date +%s.%N)
-    awk -v name="$1" -v began="$began" -v ended="$ended" -v bytes="$bytes" 'BEGIN {
-        printf "%s: %.0f MB in %.1f s, %.1f MB/s\n", name, bytes / 1e6, ended - began, bytes / 1e6 / (ended - began) }'
+    awk -v name="$1" -v began="$began" -v ended="$ended" -v bytes="$bytes" -v before="$before_s" -v after="$(cpu_s)" 'BEGIN {
+        printf "%s: %.0f MB in %.1f s, %.1f MB/s, %.1f s of CPU time\n", name, bytes / 1e6, ended - began,
+            bytes / 1e6 / (ended - began), after - before }'
 }
 
 # As `timed`, under a load with these arguments of `starling bench`. Without arguments there is no load.
@@ -69,12 +98,45 @@ measure() { # NAME FUNCTION [ARGUMENT...]
     python3 "$(dirname "$0")/members_latency.py" "$folder/run.json" "$folder/baseline.json" "$began" "$ended"
 }
 
-data=(--keys "$keys" --value-bytes 2000)
-for number in 1 2 3; do start $number; done
-write "loading" "${data[@]}" --warmup 0 --operations "$keys"
+load_first() {
+    if [ -d "${LOADED:-}" ]; then
+        cp -r "$LOADED" "$folder/1"
+        return
+    fi
+    STARLING_COMMITLOG_SYNC=periodic start 1
+    if [ -n "${READINGS:-}" ]; then
+        python3 "$(dirname "$0")/../storage/time_series_load.py" "$network.1" "$READINGS"
+    else
+        consistency=one write "loading" "${data[@]}" --warmup 0 --operations "$keys" --in-flight 512
+    fi
+    admin 1 compact
+    stop
+    if [ -n "${LOADED:-}" ]; then cp -r "$folder/1" "$LOADED"; fi
+}
+
+data=(--keys "$keys" --value-bytes "${VALUE_BYTES:-200}")
+if [ -n "${FRESH:-}" ]; then
+    fresh 3
+    write "loading" "${data[@]}" --warmup 0 --operations "$keys"
+else
+    load_first
+    sync
+    start 1
+    du --total --block-size=MB "$folder"/1/*.sst | awk 'END { print "data files of the first node: " $1 }'
+    timed "join, second" join_second
+    timed "first repair" repair_second
+    if [ "${cases[*]}" = second ]; then
+        admin 2 repair --verify
+        exit
+    fi
+    start 3
+    admin 3 repair
+fi
+write "saturation" "${data[@]}" --warmup 2 --duration 5
 rate=${2:-$(part_of_last 0.3)}
 for name in "${cases[@]}"; do
     case $name in
+        second) continue ;;
         idle) load=() ;;
         paced) load=(--rate "$rate") ;;
         saturated) load=(--in-flight 32) ;;

@@ -102,10 +102,15 @@ pub fn remove(node: &Endpoint, host_id: Option<Uuid>, options: &LeaveOptions) ->
 
 /// Waits until the member has left, and returns the position of the log.
 fn follow(node: &Endpoint, begun: &Value) -> Result<String> {
-    let (host, is_terminal) = (plain(&begun["host_id"]), std::io::stdout().is_terminal());
+    let is_terminal = std::io::stdout().is_terminal();
+    let mut shown_at = None::<std::time::Instant>;
     let ended = operations::follow(node, begun, |progress| {
-        if is_terminal {
-            print!("\r{host} is leaving: {} ranges are still to be moved   ", progress["ranges_moving"]);
+        if is_terminal && (shown_at.is_none_or(|at| at.elapsed().as_secs() >= 1) || progress["ranges_moving"] == 0) {
+            // The leaving node may have exited already.
+            let outlook = node.get("/v1/cluster/transfers").ok().as_ref().and_then(super::transfers::outlook);
+            let outlook = outlook.map_or_else(String::new, |outlook| format!(": {outlook}"));
+            print!("\r\x1b[K{} ranges are still to be moved{outlook}", progress["ranges_moving"]);
+            shown_at = Some(std::time::Instant::now());
         }
         Ok(std::io::stdout().flush()?)
     });

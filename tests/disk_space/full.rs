@@ -12,6 +12,7 @@ use super::volume::{Volume, stored_bytes, with_mounts};
 use crate::faults::draw::Draw;
 use crate::faults::rounds;
 use crate::harness::{Cluster, Exposition, Node, admin_ok, wait_until};
+use crate::membership::spliced;
 
 const VOLUME_BYTES: u64 = 400_000_000;
 /// Rows of the table `kept`, which no test drops.
@@ -248,5 +249,28 @@ fn data_can_be_dropped_after_a_write_has_failed() {
 fn data_can_be_dropped_after_a_write_has_failed_with_periodic_syncs() {
     with_mounts("full::data_can_be_dropped_after_a_write_has_failed_with_periodic_syncs", || {
         drop_after_a_failed_write("periodic");
+    });
+}
+
+#[test]
+fn a_join_waits_on_a_full_disk_and_ends_once_the_volume_has_grown() {
+    with_mounts("full::a_join_waits_on_a_full_disk_and_ends_once_the_volume_has_grown", || {
+        let mut cluster = Cluster::with_long_timeouts("full-joiner");
+        let first = cluster.add_prepared(spliced::prepare(&cluster)).address;
+        let (expected, volume) = (spliced::load(first), Volume::mount(&cluster, VOLUME_BYTES));
+        admin_ok(first, &["set", "anti_entropy_throttle", "256KiB"]);
+        let mut joiner = spliced::prepare(&cluster);
+        joiner.data_dir = volume.data_dir();
+        joiner.begin();
+        let joiner = cluster.add_begun(joiner).address;
+        wait_until("the source sends blocks", || metric(first, "stream_sent_bytes_total") > 200e3);
+        volume.fill();
+        admin_ok(first, &["setstreamthroughput", "0"]);
+        wait_until("the joiner reports its disk", || {
+            cluster.nodes()[1].log_tail().contains("cannot store streamed data")
+        });
+        volume.resize(2 * VOLUME_BYTES);
+        spliced::check_copy(&mut cluster, &expected);
+        assert!(spliced::spliced_bytes(joiner) > 0.0);
     });
 }

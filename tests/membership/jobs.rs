@@ -78,7 +78,7 @@ fn the_rate_of_a_joiner_can_be_changed_during_its_join() {
     join_with_a_limit_on(1, "stream-in");
 }
 
-/// The source has no limit, so it sends blocks of 4 MiB, and the joiner pauses for a minute after each.
+/// The source has no limit, so it sends blocks of 2 MiB, and the joiner pauses for half a minute after each.
 #[test]
 fn a_slow_joiner_fetches_one_block_ahead_and_follows_the_schema_during_its_pause() {
     let mut cluster = Cluster::new("slow-joiner");
@@ -95,11 +95,11 @@ fn a_slow_joiner_fetches_one_block_ahead_and_follows_the_schema_during_its_pause
     let joiner = cluster.add_begun(joiner).address;
     wait_for_state(first, joiner, "UJ");
     let bytes = |node, way| Exposition::of(node).value(&format!("starling_stream_{way}_bytes_total")).unwrap();
-    wait_until("a large block has arrived", || bytes(joiner, "received") > 4e6);
+    wait_until("a large block has arrived", || bytes(joiner, "received") > 2e6);
     run(first, "DROP KEYSPACE large");
     cluster.node(1).wait_until_ready();
     expect_logged(&cluster.nodes()[1], "streaming to this node");
-    assert!(bytes(first, "sent") - bytes(joiner, "received") < 4.5e6);
+    assert!(bytes(first, "sent") - bytes(joiner, "received") < 2.5e6);
 }
 
 /// A joiner first sees all its sources as down, and sees one of them as down again while that source restarts.

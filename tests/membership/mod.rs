@@ -7,9 +7,11 @@ mod jobs;
 mod joiners;
 mod seeds;
 mod snapshots;
+pub mod spliced;
 mod supervision;
 
 use std::fs;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::Ipv4Addr;
 
 use serde_json::Value;
@@ -26,8 +28,11 @@ fn fill(address: Ipv4Addr, keyspace: &str, replicas: usize, rows: usize, value_b
         format!("CREATE KEYSPACE {keyspace} WITH replication = {replication}"),
         format!("CREATE TABLE {keyspace}.t (k int PRIMARY KEY, v text)"),
     ];
-    let value = "x".repeat(value_bytes);
-    let inserts = (0..rows).map(|key| format!("INSERT INTO {keyspace}.t (k, v) VALUES ({key}, '{value}')"));
+    // Streaming compresses rows, and its throttle counts the compressed bytes.
+    let (period, hasher) = ((rows * value_bytes).clamp(1, 4 << 20), BuildHasherDefault::<DefaultHasher>::default());
+    let text = String::from_iter((0..period + value_bytes).map(|at| char::from(b'0' + hasher.hash_one(at) as u8 % 64)));
+    let value = |key: usize| &text[key * value_bytes % period..][..value_bytes];
+    let inserts = (0..rows).map(|key| format!("INSERT INTO {keyspace}.t (k, v) VALUES ({key}, '{}')", value(key)));
     for statement in schema.into_iter().chain(inserts) {
         client.query(&statement, ConsistencyLevel::All).unwrap();
     }

@@ -28,9 +28,10 @@ pub const LAYERS: &[Layer] = &[
     Layer { package: "starling-columns", may_use: &[], never: IMPURE_CRATES },
     Layer {
         package: "starling-file-index",
-        may_use: &["starling-columns"],
+        may_use: &["starling-columns", "starling-splice"],
         never: &["tokio", "quinn", "axum", "rand"],
     },
+    Layer { package: "starling-splice", may_use: &["starling-columns"], never: IMPURE_CRATES },
     Layer { package: "starling-rate-limiter", may_use: &[], never: &["tokio", "quinn", "axum", "rand"] },
     Layer {
         package: "starling-storage",
@@ -39,6 +40,7 @@ pub const LAYERS: &[Layer] = &[
             "starling-encryption",
             "starling-blob-files",
             "starling-file-index",
+            "starling-splice",
             "starling-planted",
             "starling-rate-limiter",
             "starling-ring",

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::{downgrade, released_format_version, upgrade};
 use crate::harness::{Cluster, http_get, wait_until, wait_until_async};
+use crate::membership::spliced;
 
 /// The first format version with user-defined types.
 const TYPES_SINCE: u8 = 6;
@@ -148,4 +149,17 @@ async fn nodes_are_upgraded_one_by_one_without_a_failed_request() {
     } else {
         cluster.node(2).start();
     }
+}
+
+#[test]
+fn a_node_joins_from_the_release_before() {
+    let mut cluster = Cluster::with_long_timeouts("join-released");
+    let mut first = spliced::prepare(&cluster);
+    downgrade(&mut first);
+    let expected = spliced::load(cluster.add_prepared(first).address);
+    let mut joiner = spliced::prepare(&cluster);
+    joiner.begin();
+    let joiner = cluster.add_begun(joiner).address;
+    spliced::check_copy(&mut cluster, &expected);
+    assert_eq!(spliced::spliced_bytes(joiner) > 0.0, released_format_version() >= 8);
 }

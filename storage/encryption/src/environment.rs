@@ -63,14 +63,14 @@ impl Keys {
         self.newest().is_some()
     }
 
-    fn new_header(&self) -> Result<Vec<u8>, String> {
+    pub(crate) fn new_header(&self) -> Result<Vec<u8>, String> {
         let key = self.newest().ok_or("there is no key for new files")?;
         let mut nonce = [0; 16];
         getrandom::fill(&mut nonce).map_err(|error| error.to_string())?;
         Ok(FileHeader { key, nonce }.write().to_vec())
     }
 
-    fn cipher(&self, beginning: &[u8]) -> Result<Box<FileCipher>, String> {
+    pub(crate) fn cipher(&self, beginning: &[u8]) -> Result<Box<FileCipher>, String> {
         let header = FileHeader::read(beginning).map_err(|error| error.to_string())?.ok_or("it is not encrypted")?;
         FileCipher::new(self, header).map(Box::new)
     }

@@ -5,12 +5,15 @@
 
 mod cipher;
 mod decrypted_file;
+mod encrypted_file;
 mod environment;
 mod header;
 mod keys;
 
 pub use cipher::FileCipher;
 pub use decrypted_file::{Content, DecryptedFile, content_of, key_of};
+#[doc(hidden)]
+pub use encrypted_file::EncryptedFile;
 pub use environment::environment;
 pub use header::{FileHeader, HEADER_BYTES, UnknownCipher};
 pub use keys::{KeyId, Keys, KeysError};

@@ -18,14 +18,16 @@ using rocksdb::FlushBlockPolicy;
 using rocksdb::Slice;
 using rocksdb::SstPartitioner;
 
-// A key begins with the ids of its table, and of its incarnation or window.
-constexpr size_t kTableBytes = 8;
 // Partitions are wide if they have this many rows in a block, on average.
 constexpr size_t kWideRowsMin = 4;
 // Larger rows gain little from columns, so they keep their small blocks.
 constexpr size_t kWideRowBytesMax = 512;
 // A file's filter needs 8 bytes of memory for each row while it is built, and rows that are stored by column fill a file slowly.
 constexpr size_t kFileRowsMax = 3'000'000;
+// A file of this size ends where the next token is a 512th of the ring away. Such a gap is usually the range of another node. If that range is
+// streamed here later, its files fit in between, and need no compaction.
+constexpr uint64_t kFileBytesBeforeGap = 4 << 20;
+constexpr int kGapMin = (1 << 16) / 512;
 
 // The rows in the file that this thread writes. boundaries.cc explains why that works.
 thread_local size_t file_rows = 0;
@@ -35,6 +37,9 @@ Slice TableOf(const Slice& key) { return Slice(key.data(), std::min(key.size(), 
 bool CrossesWindow(const Slice& first, const Slice& last) {
   return TableOf(first) != TableOf(last) && (is_in_window(Bytes(first)) || is_in_window(Bytes(last)));
 }
+
+// The upper 16 bits of a key's token.
+int TokenOf(const Slice& key) { return key.size() < kTableBytes + 2 ? 0 : Bytes(key)[kTableBytes] << 8 | Bytes(key)[kTableBytes + 1]; }
 
 class RowBlocks : public FlushBlockPolicy {
  public:
@@ -111,7 +116,8 @@ class RowFiles : public SstPartitioner {
 
   rocksdb::PartitionerResult ShouldPartition(const rocksdb::PartitionerRequest& request) override {
     const Slice &last = *request.prev_user_key, &next = *request.current_user_key;
-    const bool ends = CrossesWindow(last, next) || (file_rows >= kFileRowsMax && last != next);
+    const bool is_gap = request.current_output_file_size >= kFileBytesBeforeGap && TokenOf(next) - TokenOf(last) >= kGapMin;
+    const bool ends = is_gap || CrossesWindow(last, next) || (file_rows >= kFileRowsMax && last != next);
     return ends ? rocksdb::kRequired : usual_->ShouldPartition(request);
   }
 

@@ -20,6 +20,8 @@ using rocksdb::Status;
 
 // The compression type of the blocks that the crate starling-columns has written.
 constexpr CompressionType kOwnType = rocksdb::kCustomCompression80;
+// The type of a block that was copied from another node (storage/splice). Its own type and the prefix of its keys follow that block.
+constexpr CompressionType kLabelledType = rocksdb::kCustomCompression81;
 
 // Rust must not see bytes that were never written.
 rust::Slice<uint8_t> Zeroed(char* bytes, size_t length) { return {static_cast<uint8_t*>(std::memset(bytes, 0, length)), length}; }
@@ -88,6 +90,12 @@ class RowDecompressor : public rocksdb::DecompressorWrapper {
   }
 
   Status ExtractUncompressedSize(Args& args) override {
+    if (args.compression_type == kLabelledType) {
+      Args inner = args;
+      const Status status = RemoveLabel(inner);
+      args.uncompressed_size = inner.uncompressed_size;
+      return status;
+    }
     if (args.compression_type != kOwnType) {
       return wrapped_->ExtractUncompressedSize(args);
     }
@@ -96,6 +104,9 @@ class RowDecompressor : public rocksdb::DecompressorWrapper {
   }
 
   Status DecompressBlock(const Args& args, char* output) override {
+    if (args.compression_type == kLabelledType) {
+      return DecompressLabelled(args, output);
+    }
     if (args.compression_type != kOwnType) {
       return wrapped_->DecompressBlock(args, output);
     }
@@ -103,6 +114,34 @@ class RowDecompressor : public rocksdb::DecompressorWrapper {
   }
 
  private:
+  Status RemoveLabel(Args& args) {
+    Slice& stored = args.compressed_data;
+    if (stored.size() <= kTableBytes) {
+      return Checked(false);
+    }
+    args.uncompressed_size = stored.size() - kTableBytes - 1;
+    args.compression_type = static_cast<CompressionType>(stored[args.uncompressed_size]);
+    stored.remove_suffix(kTableBytes + 1);
+    if (args.compression_type == kLabelledType) {
+      return Checked(false);
+    }
+    return args.compression_type == rocksdb::kNoCompression ? Status::OK() : ExtractUncompressedSize(args);
+  }
+
+  Status DecompressLabelled(Args args, char* output) {
+    const char* end = args.compressed_data.data() + args.compressed_data.size();
+    Status status = RemoveLabel(args);
+    if (status.ok() && args.compression_type == rocksdb::kNoCompression) {
+      std::memcpy(output, args.compressed_data.data(), args.uncompressed_size);
+    } else if (status.ok()) {
+      status = DecompressBlock(args, output);
+    }
+    if (!status.ok()) {
+      return status;
+    }
+    return Checked(relabel({reinterpret_cast<uint8_t*>(output), args.uncompressed_size}, Bytes(Slice(end - kTableBytes, kTableBytes))));
+  }
+
   static Status Checked(bool is_intact) { return is_intact ? Status::OK() : Status::Corruption("a block of rows cannot be decoded"); }
 };
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use rocksdb::{AsRawPtr, Options};
+use starling_splice::relabel;
 
 pub use bridge::{Codec, TableRule};
 
@@ -51,6 +52,7 @@ mod bridge {
         fn partition_length(key: &[u8]) -> usize;
         fn decoded_length(stored: &[u8]) -> usize;
         fn decode(stored: &[u8], output: &mut [u8]) -> bool;
+        fn relabel(block: &mut [u8], prefix: &[u8]) -> bool;
     }
 
     unsafe extern "C++" {
@@ -66,6 +68,9 @@ mod bridge {
         /// # Safety
         /// The options must exist, and have a compression manager.
         unsafe fn compress_rows(options: *mut RawOptions, rules: Box<TableRules>);
+        /// # Safety
+        /// The options must exist.
+        unsafe fn read_renamed_filters(options: *mut RawOptions);
     }
 }
 
@@ -89,9 +94,10 @@ impl TableRules {
     pub fn apply(&self, options: &mut Options) {
         crate::limit_index(options);
         crate::skip_incompressible(options);
-        // SAFETY: the two calls above have prepared the options. They are borrowed for both calls, which keep no pointer to them.
+        // SAFETY: the two calls above have prepared the options. They are borrowed for these calls, which keep no pointer to them.
         unsafe {
             bridge::cut_rows(options.as_raw_ptr().cast(), Box::new(self.clone()));
+            bridge::read_renamed_filters(options.as_raw_ptr().cast());
             bridge::compress_rows(options.as_raw_ptr().cast(), Box::new(self.clone()));
         }
     }

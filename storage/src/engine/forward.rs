@@ -34,6 +34,7 @@ macro_rules! forward_upkeep {
             sorted_files() -> Result<Vec<engine::SortedFile>, EngineError>;
             has_files() -> bool;
             large_values() -> Option<&dyn engine::large_values::LargeValues>;
+            row_files() -> Option<&dyn engine::row_files::RowFiles>;
             set_block_options(tables: &[(crate::model::TableId, crate::table_options::BlockOptions)]);
             range_bytes(space: engine::Space, start: &[u8], end: &[u8]) -> u64;
             wait_for_snapshots() -> bool;

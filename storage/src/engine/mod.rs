@@ -11,6 +11,8 @@ mod records;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
 mod row_cache;
+#[doc(hidden)]
+pub mod row_files;
 mod stats;
 
 use std::path::{Path, PathBuf};
@@ -422,6 +424,12 @@ pub trait Engine: Send + Sync {
     /// `None` if the engine keeps large values with the other rows.
     #[doc(hidden)]
     fn large_values(&self) -> Option<&dyn large_values::LargeValues> {
+        None
+    }
+
+    /// `None` if the engine has no files.
+    #[doc(hidden)]
+    fn row_files(&self) -> Option<&dyn row_files::RowFiles> {
         None
     }
 

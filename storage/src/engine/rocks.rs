@@ -20,6 +20,7 @@ mod orphans;
 mod range_compaction;
 mod reads;
 mod row_blocks;
+mod row_files;
 mod shape;
 mod statistics;
 mod tombstone_runs;
@@ -496,6 +497,10 @@ impl Engine for RocksEngine {
     }
 
     fn large_values(&self) -> Option<&dyn LargeValues> {
+        Some(self)
+    }
+
+    fn row_files(&self) -> Option<&dyn super::row_files::RowFiles> {
         Some(self)
     }
 

@@ -7,16 +7,20 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::Token;
 
-use crate::engine::Space;
+use crate::engine::{Batch, Durability, Engine, EngineError, Snapshot, Space};
+use crate::key;
 use crate::model::TableRef;
 
 use super::RangeTransfers;
+use super::stream::STREAMED;
 
-/// Memory for changed keys, in bytes. A range whose keys find no room counts as changed altogether.
+/// Memory for changed keys, in bytes. Further keys are *spilled*: they are stored together with their writes.
 const BYTES_MAX: usize = 64 << 20;
+/// The start of a spilled key among the metadata. Its space and the changed key follow.
+const SPILLED: &[u8] = b"sync/changed/";
 /// What a key takes besides its own bytes, about.
 const KEY_BYTES: usize = 64;
 
@@ -34,10 +38,11 @@ pub(super) struct ChangedKeys {
 struct ChangedRange {
     /// First token, exclusive; [`Token::MIN`] includes the lowest.
     start: Token,
-    /// Keys with their spaces; `None`: there were too many.
+    /// Keys with their spaces; `None`: any key may have changed.
     keys: Mutex<Option<BTreeSet<(Space, Bytes)>>>,
     /// Whether no more are noted.
     is_closed: AtomicBool,
+    has_spilled: AtomicBool,
 }
 
 impl ChangedRange {
@@ -47,8 +52,8 @@ impl ChangedRange {
 }
 
 impl ChangedKeys {
-    /// Notes a key that is about to be written.
-    pub fn note(&self, table: TableRef, token: Token, space: Space, key: &Bytes) {
+    /// Notes a key that is about to be written with this batch.
+    pub fn note(&self, table: TableRef, token: Token, space: Space, key: &Bytes, batch: &mut Batch) {
         if !self.is_tracking.load(Ordering::Relaxed) || is_planted(Bug::ForgetChangedKeys) {
             return;
         }
@@ -58,19 +63,40 @@ impl ChangedKeys {
         let Some((_, range)) = found.filter(|(_, range)| !range.is_closed.load(Ordering::Relaxed)) else { return };
         let mut noted = range.keys.lock();
         let Some(keys) = noted.as_mut() else { return };
-        if !keys.insert((space, key.clone())) {
-            return;
-        }
-        let key_bytes = key.len() + KEY_BYTES;
-        if self.size_bytes.fetch_add(key_bytes, Ordering::Relaxed) + key_bytes > BYTES_MAX {
-            self.size_bytes.fetch_sub(size_bytes(keys), Ordering::Relaxed);
-            *noted = None;
+        if self.size_bytes.load(Ordering::Relaxed) >= limit(Limit::RepairBytes, BYTES_MAX) {
+            range.has_spilled.store(true, Ordering::Relaxed);
+            batch.put(Space::Meta, spilled_key(space, key), Bytes::new());
+        } else if keys.insert((space, key.clone())) {
+            self.size_bytes.fetch_add(key.len() + KEY_BYTES, Ordering::Relaxed);
         }
     }
 
     /// The next changed keys of a space from `first` to before `last`, at most `count_max`; `None` if it is not known which
     /// they are.
     pub fn next(
+        &self,
+        snapshot: &dyn Snapshot,
+        (table, range): (TableRef, (Token, Token)),
+        space: Space,
+        (first, last): (&[u8], &[u8]),
+        count_max: usize,
+    ) -> Result<Option<Vec<Bytes>>, EngineError> {
+        let Some(mut keys) = self.next_in_memory(table, range, space, (first, last), count_max) else {
+            return Ok(None);
+        };
+        let mut spilled =
+            snapshot.cursor_uncached(Space::Meta, &spilled_key(space, first), &spilled_key(space, last))?;
+        let length_max = keys.len() + count_max;
+        while keys.len() < length_max && spilled.advance()? {
+            keys.push(Bytes::copy_from_slice(&spilled.key()[SPILLED.len() + 1..]));
+        }
+        keys.sort();
+        keys.dedup();
+        keys.truncate(count_max);
+        Ok(Some(keys))
+    }
+
+    fn next_in_memory(
         &self,
         table: TableRef,
         (start, end): (Token, Token),
@@ -110,15 +136,42 @@ impl ChangedKeys {
     /// Forgets those of the ranges with keys in `among` for which `is_kept` does not hold.
     fn retain(
         &self,
+        engine: &dyn Engine,
         among: impl RangeBounds<(TableRef, Token)>,
         mut is_kept: impl FnMut(TableRef, Token, Token) -> bool,
     ) {
-        let mut ranges = self.ranges.write();
-        for (_, range) in ranges.extract_if(among, |(table, end), range| !is_kept(*table, range.start, *end)) {
+        let (mut ranges, mut batch) = (self.ranges.write(), Batch::new());
+        for ((table, end), range) in ranges.extract_if(among, |(table, end), range| !is_kept(*table, range.start, *end))
+        {
             self.size_bytes.fetch_sub(range.keys.into_inner().as_ref().map_or(0, size_bytes), Ordering::Relaxed);
+            if range.has_spilled.into_inner() {
+                let (first, last) = key::token_range(table, range.start, end);
+                STREAMED.into_iter().for_each(|space| {
+                    batch.delete_range(Space::Meta, spilled_key(space, &first), spilled_key(space, &last))
+                });
+            }
         }
         self.is_tracking.store(!ranges.is_empty(), Ordering::Relaxed);
+        drop(ranges);
+        if !batch.is_empty() {
+            // Keys that stay are compared needlessly, until the next start.
+            _ = engine.write(batch, Durability::NoSync);
+        }
     }
+}
+
+fn spilled_key(space: Space, key: &[u8]) -> Vec<u8> {
+    [SPILLED, &[u8::from(space == Space::Rows)], key].concat()
+}
+
+/// Deletes the keys that were spilled before a restart.
+pub(super) fn delete_spilled(engine: &dyn Engine) -> Result<(), EngineError> {
+    let (end, mut batch) = ([SPILLED, &[u8::MAX]].concat(), Batch::new());
+    if engine.snapshot()?.cursor_uncached(Space::Meta, SPILLED, &end)?.advance()? {
+        batch.delete_range(Space::Meta, SPILLED, end);
+        engine.write(batch, Durability::NoSync)?;
+    }
+    Ok(())
 }
 
 fn size_bytes(keys: &BTreeSet<(Space, Bytes)>) -> usize {
@@ -134,8 +187,15 @@ impl RangeTransfers {
         if self.changed_keys().is_open(table, (start, end)) {
             return;
         }
-        self.changed_keys().retain((table, start)..=(table, Token::MAX), |_, from, to| to <= start || end <= from);
-        let range = ChangedRange { start, keys: Mutex::new(Some(BTreeSet::new())), is_closed: AtomicBool::new(false) };
+        self.changed_keys().retain(&*self.shared.engine, (table, start)..=(table, Token::MAX), |_, from, to| {
+            to <= start || end <= from
+        });
+        let range = ChangedRange {
+            start,
+            keys: Mutex::new(Some(BTreeSet::new())),
+            is_closed: false.into(),
+            has_spilled: false.into(),
+        };
         self.changed_keys().ranges.write().insert((table, end), range);
         self.changed_keys().is_tracking.store(true, Ordering::Relaxed);
     }
@@ -151,7 +211,7 @@ impl RangeTransfers {
     /// Forgets the changed keys of all ranges but those for which `is_kept` holds, by table, first and last token.
     pub fn forget_changes(&self, is_kept: impl FnMut(TableRef, Token, Token) -> bool) {
         if self.changed_keys().is_tracking.load(Ordering::Relaxed) {
-            self.changed_keys().retain(.., is_kept);
+            self.changed_keys().retain(&*self.shared.engine, .., is_kept);
         }
     }
 

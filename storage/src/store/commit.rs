@@ -315,7 +315,7 @@ impl Store {
                         (xxh3_64_with_seed(&xxh3_64(&value).to_be_bytes(), hash), size_bytes + key.len() + value.len());
                 }
                 let key = Bytes::from(key);
-                self.range_transfers.changed_keys().note(mutation.table, partition.token, space, &key);
+                self.range_transfers.changed_keys().note(mutation.table, partition.token, space, &key, batch);
                 if is_hot {
                     hot_keys.push((space, key.clone()));
                 }

@@ -38,6 +38,9 @@ mod shared;
 mod stats;
 pub mod stream;
 pub mod stream_changes;
+mod stream_ingest;
+#[doc(hidden)]
+pub mod stream_parts;
 mod tables;
 
 use std::collections::{BTreeSet, HashMap};

@@ -2,14 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use starling_ring::Token;
+
 use super::{Store, StoreError};
-use crate::engine::Durability;
+use crate::engine::{Batch, Durability, Space};
 use crate::model::{TableId, TableRef};
 use crate::table_options::{BlockOptions, StorageOptions};
 use crate::windows::WINDOWS_MAX;
 
 /// With a table's id, the key of the block options that its files have, or that a queued compaction gives them.
 const BLOCKS_PREFIX: &[u8] = b"blocks/";
+
+fn key_of(id: TableId) -> Vec<u8> {
+    [BLOCKS_PREFIX, &id.0.to_be_bytes()].concat()
+}
 
 impl Store {
     /// Sets the options of all tables. Call it before [`Store::set_tables`], so that a new table's first rows are in windows.
@@ -26,14 +32,29 @@ impl Store {
             {
                 _ = census.step(&self.shared.windows, 1);
             }
+            if self.check_table(*table).is_err() && self.shared.has_data_in(*table, Token::MIN, Token::MAX) == Ok(false)
+            {
+                // A failure costs a scan and a compaction later.
+                _ = self.note_empty(*table, options.blocks);
+            }
         }
         *self.block_options.lock() = tables.into_iter().map(|(table, options)| (table, options.blocks)).collect();
+    }
+
+    /// Records that a table has no data from earlier releases or options, before any range is streamed into it.
+    fn note_empty(&self, table: TableRef, blocks: BlockOptions) -> Result<(), StoreError> {
+        let mut batch = Batch::new();
+        self.purger.note_empty(table, &mut batch)?;
+        if !batch.is_empty() {
+            batch.put(Space::Meta, key_of(table.id), blocks.to_bytes());
+            self.shared.engine.write(batch, Durability::NoSync)?;
+        }
+        Ok(())
     }
 
     /// Queues the compaction of each table whose files were written with other block options.
     #[doc(hidden)]
     pub fn follow_block_options(&self) -> Result<(), StoreError> {
-        let key_of = |id: TableId| [BLOCKS_PREFIX, &id.0.to_be_bytes()].concat();
         let mut stored = BTreeMap::from_iter(self.meta.scan(BLOCKS_PREFIX, None, usize::MAX)?);
         let tables = self.block_options.lock().clone();
         for (table, options) in &tables {

@@ -4,6 +4,8 @@
 //! the rows. At the other end the engine merges them into what is there, so that a block may arrive twice, and meet newer
 //! writes. A stream needs no state at its source: each block says where the next one begins.
 //!
+//! Since format version 8, a full copy sends the rows in [parts](super::stream_parts), mostly as compressed blocks of files.
+//!
 //! What was written during a copy is [compared](super::stream_changes) before it is sent: most of it has come as a write.
 
 use std::sync::Arc;
@@ -12,24 +14,22 @@ use bytes::Bytes;
 use starling_ring::Token;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::engine::{Batch, Cursor, Durability, EngineError, Space, StagedEntries, StagedFile};
+use crate::engine::{Cursor, Space};
 use crate::format::wire::{Reader, put_bytes};
 use crate::format::{FormatError, is_readable};
 use crate::key;
 use crate::model::TableRef;
-use crate::trees::{Interval, mark_changed};
 
 use super::changed_keys::ChangedKeys;
 use super::read::PositionedCursor;
-use super::shards::LockedShard;
 use super::stream_changes::digest;
+pub use super::stream_ingest::StagedStream;
+use super::stream_parts::PARTS;
 use super::{Indexer, Purger, Shared, StoreError};
 
 /// The spaces of a table's data, in the order in which they are streamed.
 pub(super) const STREAMED: [Space; 2] = [Space::Headers, Space::Rows];
 
-/// Size of what is written at once of data that makes no file, in bytes.
-const WRITTEN_BYTES: usize = 256 << 10;
 /// Maximum size of a block for which memory is reserved, in bytes.
 const RESERVED_BYTES_MAX: usize = 4 << 20;
 /// Number of changed keys that are looked up for one block at most.
@@ -86,14 +86,14 @@ impl StreamPosition {
 
     /// Whether nothing is left.
     pub fn is_end(&self) -> bool {
-        usize::from(self.space) >= STREAMED.len()
+        usize::from(self.space) >= STREAMED.len() && self.space != PARTS
     }
 
     /// About which part of the tokens `start < token <= end` is sent, from 0 to 1.
     pub fn done(&self, start: Token, end: Token) -> f64 {
         let token = key::parse_engine_key(&self.key).map_or(start, |parsed| parsed.token);
         match STREAMED.get(usize::from(self.space)) {
-            None => 1.0,
+            None => self.in_parts().map_or(1.0, |(done, _)| done),
             Some(Space::Rows) => (token.0 as f64 - start.0 as f64) / (end.0 as f64 - start.0 as f64).max(1.0),
             // What comes before the rows is short.
             Some(_) => 0.0,
@@ -118,10 +118,10 @@ impl StreamPosition {
 /// Streamed data of a table, gathered until it makes a file: token ranges in ascending order.
 #[derive(Debug)]
 pub struct StreamBatch {
-    table: TableRef,
-    ranges: Vec<(Token, Token)>,
+    pub(super) table: TableRef,
+    pub(super) ranges: Vec<(Token, Token)>,
     /// Ascending keys with their values, by space.
-    entries: [Vec<(Bytes, Bytes)>; STREAMED.len()],
+    pub(super) entries: [Vec<(Bytes, Bytes)>; STREAMED.len()],
     /// Size of keys and values, in bytes.
     pub size_bytes: usize,
     /// Number of bytes that are written to a file between two fsyncs.
@@ -181,23 +181,11 @@ impl StreamBatch {
     }
 }
 
-/// Streamed data that is about to become part of its table. What it has on disk is deleted with it.
-#[derive(Debug)]
-pub struct StagedStream {
-    table: TableRef,
-    ranges: Vec<(Token, Token)>,
-    files: Vec<StagedFile>,
-    /// The engine keys `start..end` that the files may have.
-    file_keys: Vec<(Vec<u8>, Vec<u8>)>,
-    /// What is too little for a file.
-    entries: Vec<(Space, Vec<(Bytes, Bytes)>)>,
-}
-
 /// Reads token ranges for a new replica, and ingests them there.
 pub struct RangeTransfers {
     pub(super) shared: Arc<Shared>,
-    indexer: Arc<Indexer>,
-    purger: Arc<Purger>,
+    pub(super) indexer: Arc<Indexer>,
+    pub(super) purger: Arc<Purger>,
     changed_keys: ChangedKeys,
 }
 
@@ -206,6 +194,10 @@ pub use RangeTransfers as Streams;
 
 impl RangeTransfers {
     pub(super) fn new(shared: Arc<Shared>, indexer: Arc<Indexer>, purger: Arc<Purger>) -> Self {
+        if !shared.settings.is_read_only {
+            // A full disk must not keep the store from opening.
+            _ = super::changed_keys::delete_spilled(&*shared.engine);
+        }
         RangeTransfers { shared, indexer, purger, changed_keys: ChangedKeys::default() }
     }
 
@@ -237,9 +229,13 @@ impl RangeTransfers {
                 if after.is_empty() { first.clone() } else { [after.as_ref(), &[0]].concat().max(first.clone()) };
             let changed = match streamed {
                 Streamed::All => None,
-                Streamed::Changed => {
-                    self.changed_keys.next(table, (start, end), *space, (&from, &last), CHANGED_KEYS_EACH)
-                }
+                Streamed::Changed => self.changed_keys.next(
+                    &*snapshot,
+                    (table, (start, end)),
+                    *space,
+                    (&from, &last),
+                    CHANGED_KEYS_EACH,
+                )?,
             };
             let mut cursor = snapshot.cursor_uncached(*space, &from, &last)?;
             let is_done = match changed {
@@ -254,111 +250,6 @@ impl RangeTransfers {
         }
         Ok(block.finish())
     }
-
-    /// Gets streamed data ready to become part of its table.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub fn stage_stream(&self, streamed: StreamBatch) -> Result<StagedStream, StoreError> {
-        let StreamBatch { table, ranges, entries, synced_bytes, .. } = streamed;
-        let mut staged = StagedStream { table, ranges, files: Vec::new(), file_keys: Vec::new(), entries: Vec::new() };
-        for (space, entries) in STREAMED.into_iter().zip(entries).filter(|(_, entries)| !entries.is_empty()) {
-            if space == Space::Headers {
-                entries.iter().for_each(|(key, _)| self.shared.filter.insert(key));
-            }
-            let (first, last) = partitions_around(&entries)?;
-            match self.shared.engine.stage(space, entries, synced_bytes)? {
-                StagedEntries::InMemory(space, entries) => staged.entries.push((space, entries)),
-                StagedEntries::OnDisk(file) => {
-                    staged.files.push(file);
-                    let ranges = staged.ranges.iter().map(|(start, end)| key::token_range(table, *start, *end));
-                    staged
-                        .file_keys
-                        .extend(ranges.map(|(start, end)| (start.max(first.clone()), end.min(last.clone()))));
-                }
-            }
-        }
-        Ok(staged)
-    }
-
-    /// Merges streamed data into its tables, and stores `progress` (metadata keys with their values) after it: all is durable
-    /// then.
-    ///
-    /// # Errors
-    /// If a table is gone, or the disk fails.
-    pub fn ingest_stream(
-        &self,
-        mut streamed: Vec<StagedStream>,
-        progress: &[(Vec<u8>, Vec<u8>)],
-    ) -> Result<(), StoreError> {
-        for part in &mut streamed {
-            for (space, entries) in part.entries.drain(..) {
-                // Few at a time, as writes wait for them.
-                let mut entries = entries.into_iter().peekable();
-                while entries.peek().is_some() {
-                    let mut batch = Batch::new();
-                    while let Some((key, value)) = entries.next_if(|_| batch.size_bytes() < WRITTEN_BYTES) {
-                        batch.merge(space, key, value);
-                    }
-                    self.change_ranges(&[(part.table, &part.ranges)], batch, || Ok(()))?;
-                }
-            }
-        }
-        let files: Vec<StagedFile> = streamed.iter_mut().flat_map(|part| part.files.drain(..)).collect();
-        if !files.is_empty() {
-            let ranges: Vec<_> = streamed.iter().map(|part| (part.table, &part.ranges[..])).collect();
-            // As files do not go through the log, the marks of what they change have to be durable before.
-            self.change_ranges(&ranges, Batch::new(), || Ok(()))?;
-            self.shared.engine.sync()?;
-            let _index_work = self.indexer.pause();
-            streamed.iter().try_for_each(|part| self.indexer.mark_unindexed(part.table, &part.file_keys))?;
-            self.shared.engine.prepare_ingest(&files)?;
-            self.change_ranges(&ranges, Batch::new(), || self.shared.engine.ingest(files))?;
-        }
-        let mut batch = Batch::new();
-        for (key, value) in progress {
-            batch.put(Space::Meta, Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-        }
-        Ok(self.shared.engine.write(batch, Durability::Sync)?)
-    }
-
-    /// Writes a batch that changes something in these ranges, and then does `more`. As for a commit, nothing folds, purges or
-    /// hashes their keys meanwhile. The batch must be empty unless there is only one table.
-    fn change_ranges(
-        &self,
-        ranges: &[(TableRef, &[(Token, Token)])],
-        batch: Batch,
-        more: impl FnOnce() -> Result<(), EngineError>,
-    ) -> Result<(), StoreError> {
-        let mut guards = self.shared.shards.lock_all();
-        ranges.iter().try_for_each(|(table, _)| self.shared.check_table(*table))?;
-        guards.iter_mut().for_each(LockedShard::touch_all);
-        let mut marked = self.marks_of(ranges);
-        if let [(table, _)] = ranges {
-            self.indexer.note_streamed(&mut marked, *table, &batch)?;
-        }
-        marked.append(batch);
-        self.shared.engine.write(marked, Durability::NoSync)?;
-        Ok(more()?)
-    }
-
-    /// The dirty marks and the entries of the purge index for these ranges.
-    fn marks_of(&self, ranges: &[(TableRef, &[(Token, Token)])]) -> Batch {
-        let mut marks = Batch::new();
-        for (table, range) in ranges.iter().flat_map(|(table, ranges)| ranges.iter().map(|range| (*table, *range))) {
-            self.changed_keys.note_all(table, range);
-            let interval = Interval::of_tokens(range.0, range.1);
-            mark_changed(&mut marks, &self.shared.trees, table, &interval);
-            self.purger.inboxes().note_interval(&mut marks, table, &interval);
-        }
-        marks
-    }
-}
-
-/// The engine keys `start..end` from the first partition of ascending entries to their last partition.
-fn partitions_around(entries: &[(Bytes, Bytes)]) -> Result<(Vec<u8>, Vec<u8>), StoreError> {
-    let Some(((first, _), (last, _))) = entries.first().zip(entries.last()) else { return Ok(Default::default()) };
-    Ok((first[..key::partition_length(first)?].to_vec(), key::partition_end(&last[..key::partition_length(last)?])))
 }
 
 /// A block that is being put together.
@@ -397,7 +288,7 @@ impl BlockBuilder {
     }
 
     /// Whether it has no entry yet.
-    fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.read_bytes == 0
     }
 
@@ -405,7 +296,7 @@ impl BlockBuilder {
         !self.is_empty() && self.read_bytes >= self.bytes_max
     }
 
-    fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    pub fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         if !is_readable(value) {
             return Err(StoreError::Corrupt(FormatError::Malformed("stored value")));
         }
@@ -455,7 +346,7 @@ impl BlockBuilder {
 }
 
 /// The body of a block, with its checksum.
-fn sealed(mut body: Vec<u8>) -> Bytes {
+pub(super) fn sealed(mut body: Vec<u8>) -> Bytes {
     let sum = xxh3_64(&body);
     body.extend_from_slice(&sum.to_be_bytes());
     body.into()

@@ -62,6 +62,7 @@ impl Census {
         for _ in 0..rows_max {
             if !rows.advance()? || Flaw::WindowHidesOlderRows.is_planted() {
                 table.planner.lock().counted_s = Some(self.now_s);
+                windows.are_files_current.store(false, std::sync::atomic::Ordering::SeqCst);
                 return windows.change(self.table, |layout, _| self.finish(layout)).map(|()| true);
             }
             let place = place_of_row(rows.key());

@@ -53,9 +53,9 @@ pub(crate) struct Window {
     pub number: u32,
     pub(super) places: Range<Place>,
     /// The window is due when its usual rows may go. Those were written by this time, and expire between these two times.
-    settles_by_s: i64,
-    expires_from_s: i64,
-    expires_by_s: i64,
+    pub(super) settles_by_s: i64,
+    pub(super) expires_from_s: i64,
+    pub(super) expires_by_s: i64,
     /// Whether it may have a row that outlives it.
     pub has_survivors: bool,
     /// Whether it is about to be dropped. Writes then go outside, and reads merge both parts of a row.

@@ -7,7 +7,9 @@
 //! - [`layout`] knows each row's home, by the [`time`] in its key.
 //! - [`writes`] and [`reads`] translate keys; [`cursor`] puts the rows back into their order.
 //! - [`census`] finds the periods that have rows outside windows.
+//! - [`adoption`] finds a home for the rows that another replica has streamed.
 
+mod adoption;
 mod census;
 mod cursor;
 mod layout;
@@ -25,6 +27,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use starling_sharded_lock::ShardedLock;
 
+pub(crate) use adoption::{Home, Origin};
 pub(crate) use census::Census;
 pub(crate) use layout::{WINDOWS_MAX, Window};
 
@@ -57,7 +60,7 @@ pub(crate) fn is_window(table: TableRef) -> bool {
 }
 
 #[inline]
-fn table_of(key: &[u8]) -> Option<TableRef> {
+pub(crate) fn table_of(key: &[u8]) -> Option<TableRef> {
     let both = u64::from_be_bytes(*key.first_chunk()?);
     Some(TableRef { id: TableId((both >> 32) as u32), incarnation: both as u32 })
 }
@@ -93,6 +96,9 @@ pub(crate) struct Windows {
     next_number: Mutex<u32>,
     /// The tables of the files that wait to be ingested. Their rows are outside windows, and no census can see them yet.
     staged: Mutex<BTreeMap<PathBuf, TableRef>>,
+    /// Whether streaming may copy the files as they are. They have values that were purged since the last flush. That is harmless as long as the
+    /// tombstones are kept, and the layouts still have a place for those values.
+    pub are_files_current: AtomicBool,
 }
 
 impl Windows {
@@ -105,6 +111,7 @@ impl Windows {
             tables: ShardedLock::new(Arc::new(tables)),
             next_number: Mutex::new(next_number),
             staged: Mutex::default(),
+            are_files_current: false.into(),
         })
     }
 
@@ -115,6 +122,11 @@ impl Windows {
 
     fn table(&self, table: TableRef) -> Option<Table> {
         self.is_used().then(|| self.tables.read().get(&table).cloned()).flatten()
+    }
+
+    /// The engine that has the stored keys.
+    pub fn stored(&self) -> &dyn Engine {
+        &*self.engine
     }
 
     /// The tables that have a layout.

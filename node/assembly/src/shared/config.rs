@@ -28,7 +28,7 @@ impl From<Settings> for NodeConfig {
             prepared_statements_max: 10_000,
             anti_entropy_rows_per_step: 1_024,
             index_rows_per_step: 1_024,
-            stream_part_bytes: 4 << 20,
+            stream_part_bytes: 2 << 20,
         }
     }
 }

@@ -58,11 +58,6 @@ impl<T> Mailbox<T> {
         self.wake();
     }
 
-    /// Queues a message again that the job had set aside, even if the mailbox is full. It does not wake the job.
-    pub fn requeue(&self, message: T) {
-        self.queue.lock().push(message, true);
-    }
-
     /// Takes the oldest item.
     pub fn pop(&self) -> Option<T> {
         let mut queue = self.queue.lock();
@@ -102,8 +97,7 @@ mod tests {
         assert_eq!((mailbox.pop(), mailbox.depth(2).now), (Some("early outcome"), 2));
         assert_eq!((mailbox.pop(), mailbox.depth(2).now), (Some("first"), 1));
         assert!(mailbox.offer("fourth", 2));
-        mailbox.requeue("first");
-        assert_eq!(mailbox.take(), ["second", "late outcome", "fourth", "first"]);
+        assert_eq!(mailbox.take(), ["second", "late outcome", "fourth"]);
         assert_eq!((mailbox.pop(), mailbox.depth(2).now), (None, 0));
     }
 }

@@ -136,7 +136,7 @@ pub trait Platform: Send + Sync {
     fn search_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
         self.read_later(read)
     }
-    /// Does what waits for the disk, if possible while the caller goes on. One work at a time: the next one waits.
+    /// Does what waits for the disk, if possible while the caller goes on. One work at a time: the next one waits. A node no longer calls it.
     fn in_background(&self, work: Box<dyn FnOnce() + Send>) {
         work();
     }

@@ -26,9 +26,9 @@ const LARGE_BATCH_BYTES: usize = 256 << 10;
 /// Obsolete files are deleted at once while less than this is spare, in bytes.
 const TRASH_SPARE_BYTES: u64 = 2 * super::trash::BYTES_MAX;
 /// Number of files in L0 from which RocksDB is about to stall writes.
-const NEAR_STALL_FILES: u64 = 16;
+pub(super) const NEAR_STALL_FILES: u64 = 16;
 /// The same for the backlog of compactions, in bytes.
-const NEAR_STALL_BYTES: u64 = 48 << 30;
+pub(super) const NEAR_STALL_BYTES: u64 = 48 << 30;
 /// The limits at which RocksDB slows and stops writes, each with its default and with a value that turns it off.
 const STALL_LIMITS: [(&str, [&str; 2]); 4] = [
     ("level0_slowdown_writes_trigger", ["20", "1000000"]),

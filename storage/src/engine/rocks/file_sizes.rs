@@ -9,9 +9,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rocksdb::properties;
 use starling_blob_files::Family;
+use starling_splice::FileBounds;
 
 use super::RocksEngine;
-use crate::engine::EngineError;
+use crate::engine::{EngineError, Space};
 use crate::model::TableRef;
 
 /// The sorted files of one space.
@@ -57,6 +58,7 @@ type Remembered<T> = Mutex<Option<(Vec<u64>, Arc<T>)>>;
 pub(super) struct KnownFiles {
     sizes: Remembered<FileSizes>,
     readers: Remembered<u64>,
+    rows: Remembered<Result<Vec<FileBounds>, EngineError>>,
     logs: Remembered<Vec<PathBuf>>,
 }
 
@@ -82,6 +84,23 @@ impl RocksEngine {
             paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect()
         });
         logs.iter().filter_map(|log| log.metadata().ok()).map(|log| log.len()).sum()
+    }
+
+    /// The files of rows, by their first keys.
+    pub(super) fn row_file_bounds(&self) -> Arc<Result<Vec<FileBounds>, EngineError>> {
+        let bounds = |file: rocksdb::LiveFile| {
+            let number = file.name.trim_start_matches('/').strip_suffix(".sst")?.parse().ok()?;
+            Some(FileBounds { number, first: file.start_key?, last: file.end_key? })
+        };
+        self.remembered(&self.known_files.rows, || {
+            let files = self.db.live_files().map_err(|error| super::engine_error(&error))?.into_iter();
+            let files: Option<Vec<_>> =
+                files.filter(|file| file.column_family_name == Space::Rows.name()).map(bounds).collect();
+            let mut files =
+                files.ok_or_else(|| EngineError::Io("RocksDB lists a file without its number or its keys".into()))?;
+            files.sort_unstable_by(|a, b| a.first.cmp(&b.first));
+            Ok(files)
+        })
     }
 
     fn remembered<T>(&self, known: &Remembered<T>, compute: impl FnOnce() -> T) -> Arc<T> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use rocksdb::{FlushOptions, IngestExternalFileOptions, SstFileWriter};
+use rocksdb::{IngestExternalFileOptions, SstFileWriter, properties};
 
 use super::{RocksEngine, environment, space_options};
 use crate::engine::{EngineError, Space, StagedEntries, StagedFile};
@@ -15,7 +15,9 @@ use crate::engine::{EngineError, Space, StagedEntries, StagedFile};
 pub(super) const INGESTED: &str = "ingest-";
 /// Size from which entries are ingested as a file, in bytes. Fewer go through the commit log: that costs less than a file
 /// and a memtable written out for them, and a compaction sooner. 1 to 32 MiB.
-const INGESTED_BYTES_MIN: usize = 16 << 20;
+const INGESTED_BYTES_MIN: usize = 4 << 20;
+/// A smaller memtable is not flushed ahead of an ingestion, in bytes.
+const FLUSHED_BYTES_MIN: u64 = 2 << 20;
 
 impl RocksEngine {
     /// Gets entries ready: many are written to a file.
@@ -40,9 +42,14 @@ impl RocksEngine {
         // RocksDB writes out what the memtable has of the same keys before it takes files, and holds up writes meanwhile. Little
         // is left for then.
         let spaces: BTreeSet<Space> = files.iter().map(|file| file.space).collect();
-        spaces
-            .into_iter()
-            .try_for_each(|space| self.stop_on(self.db.flush_cf_opt(self.family(space)?, &FlushOptions::default())))
+        for space in spaces {
+            let unflushed_bytes =
+                self.db.property_int_value_cf(self.family(space)?, properties::CUR_SIZE_ALL_MEM_TABLES);
+            if unflushed_bytes.ok().flatten().is_none_or(|bytes| bytes >= FLUSHED_BYTES_MIN) {
+                self.stop_on(self.db.flush_cf(self.family(space)?))?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes files part of the data.
@@ -51,6 +58,8 @@ impl RocksEngine {
         self.pace_background(files.len() * INGESTED_BYTES_MIN);
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
+        // Otherwise any open snapshot gives the files a sequence number, and RocksDB rewrites the last level's files to remove it.
+        options.set_snapshot_consistency(false);
         for space in Space::ALL {
             let paths: Vec<&Path> = files.iter().filter(|file| file.space == space).map(|file| &*file.path).collect();
             if !paths.is_empty() {
@@ -60,6 +69,11 @@ impl RocksEngine {
         Ok(())
     }
 
+    pub(super) fn next_staged_file(&self, space: Space) -> StagedFile {
+        let path = self.path.join(format!("{INGESTED}{}", self.ingested.fetch_add(1, Ordering::Relaxed)));
+        StagedFile { space, path, delete: |path| _ = fs::remove_file(path) }
+    }
+
     /// Writes ascending entries as merge operands to a file of their own.
     fn write_file(
         &self,
@@ -67,13 +81,11 @@ impl RocksEngine {
         entries: &[(Bytes, Bytes)],
         synced_bytes: usize,
     ) -> Result<StagedFile, EngineError> {
-        let path = self.path.join(format!("{INGESTED}{}", self.ingested.fetch_add(1, Ordering::Relaxed)));
+        let staged = self.next_staged_file(space);
         let mut options = space_options(space, &self.settings, &self.cache, (self.index_layout(), &self.table_rules));
         options.set_env(&environment(&self.keys)?);
         let mut writer = SstFileWriter::create(&options);
-        self.stop_on(writer.open(&path))?;
-        let delete = |path: &Path| _ = fs::remove_file(path);
-        let staged = StagedFile { space, path, delete };
+        self.stop_on(writer.open(&staged.path))?;
         let file = File::open(&staged.path).map_err(|error| EngineError::Io(error.to_string()))?;
         let mut unsynced_bytes = 0;
         for (key, value) in entries {

@@ -23,9 +23,9 @@ use crate::trees::{Interval, TABLE_LENGTH};
 /// First byte of the index's keys in [`Space::Trees`].
 pub(crate) const KIND: u8 = b'P';
 /// First byte of a value that names an interval of any partitions. Dirty marks have the same form.
-const INTERVAL: u8 = 1;
+pub(super) const INTERVAL: u8 = 1;
 /// Length of an entry's key before its position: kind, table, section and due time.
-const HEAD_LENGTH: usize = 1 + TABLE_LENGTH + 1 + 8;
+pub(super) const HEAD_LENGTH: usize = 1 + TABLE_LENGTH + 1 + 8;
 
 /// A part of a table's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,6 +148,10 @@ impl Inboxes {
 
     pub(super) fn set_transient(&self, tables: BTreeSet<TableId>) {
         *self.transient.write() = tables;
+    }
+
+    pub(super) fn is_transient(&self, table: TableRef) -> bool {
+        self.transient.read().contains(&table.id)
     }
 
     /// Whether a table is transient, and a scan with this horizon can find more than the last one.

@@ -9,6 +9,7 @@
 //! - [`touches`] tells a change stream about the rows that have vanished.
 //! - [`transient`] scans the tables whose writes the index leaves out.
 //! - [`schedule`] knows when a row needs its next visit.
+//! - [`streamed`] spares a new replica the scan of its ranges.
 //! - [`windows`] drops whole time windows.
 
 pub(super) mod dropped_columns;
@@ -20,6 +21,7 @@ pub(crate) mod row_list;
 mod rows;
 mod scan;
 mod schedule;
+mod streamed;
 mod touches;
 mod transient;
 mod windows;
@@ -30,6 +32,7 @@ use starling_ring::Token;
 
 pub use pass::{PurgePass, PurgeRules};
 pub(crate) use schedule::Settling;
+pub(super) use streamed::Unpurged;
 
 use super::{Reclaimer, Shared, StoreError};
 use crate::canonical::PurgeTimes;

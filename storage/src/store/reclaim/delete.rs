@@ -1,5 +1,7 @@
 //! Deletes the data of dropped tables, and of token ranges that this node no longer replicates.
 
+use std::collections::BTreeSet;
+
 use starling_ring::Token;
 
 use crate::engine::{Batch, Durability, Space};
@@ -64,13 +66,22 @@ impl Reclaimer {
             false => ranges.iter().map(|(table, ..)| *table).collect(),
         };
         cleared.dedup();
+        let had_data = BTreeSet::from_iter(requests.iter().map(|request| (request.table, request.end)));
         let in_parts = |request: Request| {
             self.shared.windows.parts_of(request.table).map(move |table| Request { table, ..request })
         };
         let requests = Vec::from_iter(requests.into_iter().flat_map(in_parts));
         let mut guards = self.shared.shards.lock_all();
         guards.iter_mut().for_each(LockedShard::touch_all);
-        self.write_and_reclaim(self.range_deletion(ranges), &requests, Durability::Sync)?;
+        // A needless tombstone would keep the files that are streamed next out of the last level.
+        let (empty, used): (Vec<_>, Vec<_>) = ranges.iter().partition(|(table, start, end)| {
+            !had_data.contains(&(*table, *end)) && self.shared.has_data_in(*table, *start, *end) == Ok(false)
+        });
+        let mut batch = self.range_deletion(&used);
+        for (table, start, end) in empty {
+            mark_changed(&mut batch, &self.shared.trees, table, &Interval::of_tokens(start, end));
+        }
+        self.write_and_reclaim(batch, &requests, Durability::Sync)?;
         cleared.into_iter().for_each(|table| self.shared.tables.read().indexes.request_full_sweep(table));
         Ok(())
     }

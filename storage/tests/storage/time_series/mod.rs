@@ -8,6 +8,8 @@ mod files;
 #[cfg(feature = "rocksdb")]
 mod lengths;
 mod model;
+#[cfg(feature = "rocksdb")]
+mod splicing;
 
 use std::sync::Arc;
 

@@ -53,6 +53,12 @@ impl AntiEntropy {
             .map_or_else(Vec::new, |cluster| self.shared.transfer_progress.transfers(&cluster))
     }
 
+    /// The streamed bytes that this node has stored without decoding them.
+    #[doc(hidden)]
+    pub fn spliced_bytes(&self) -> u64 {
+        self.shared.transfer_progress.spliced_bytes.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Makes the repair sessions that this node initiates for these tables due now. Returns the time of the request, to
     /// be passed to [`AntiEntropy::awaited`].
     pub fn compare_now(&self, which: impl Fn(TableRef) -> bool) -> u64 {

@@ -188,7 +188,7 @@ const maintenance = [
   ofAllNodes("Streaming", "transfers", (nodes) => {
     const columns = [
       ["To", ofNode], ["Table", tableLink], ["Done", (row) => row.percent_done / 100, percent], ["Received", "bytes", bytes],
-      ["Left", "seconds_left", inSeconds],
+      ["Rate", "bytes_per_second", (rate) => `${bytes(rate)}/s`], ["Left", "seconds_left", inSeconds],
     ];
     return table(columns, rowsOf(nodes, "transfers"), "Nothing is being streamed.");
   }, { size: "half" }),

@@ -44,6 +44,11 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Res
             value(&figures.stream_bytes_received),
         ),
         ("stream_sent_bytes", "The same, sent to other nodes.", value(&figures.stream_bytes_sent)),
+        (
+            "stream_spliced_bytes",
+            "The received data that was stored as compressed blocks, without being decoded.",
+            node.anti_entropy.spliced_bytes(),
+        ),
         ("anti_entropy_rows_hashed", "Rows that repair has read and hashed.", value(&figures.rows_hashed)),
         ("anti_entropy_leaves_hashed", "Leaves that were hashed.", value(&figures.leaves_hashed)),
         (

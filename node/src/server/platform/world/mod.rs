@@ -34,7 +34,6 @@ use super::otlp::SpanExporter;
 use super::relay::Relay;
 use crate::server::machine::audit_log::AuditLog;
 use crate::server::machine::disk::disk_space::DiskSpace;
-use crate::server::machine::process::background::BackgroundThread;
 use crate::server::machine::process::{clock, time_slices};
 use crate::server::machine::security::passwords::Passwords;
 use read_pool::{DISK_WAITING_MAX, ReadPool, WAITING_MAX, default_threads};
@@ -113,8 +112,6 @@ pub struct World {
     pub(crate) spans: SpanExporter,
     /// Set when the reports are created.
     pub report_source: OnceLock<Weak<dyn ReportSource>>,
-    /// Writes files while ranges are copied to this node.
-    writer: parking_lot::Mutex<Option<BackgroundThread>>,
 }
 
 /// How long a record of the epoch log waits for room on a full disk, and the pause between two attempts. RocksDB takes
@@ -170,7 +167,6 @@ impl World {
             started: Instant::now(),
             spans: SpanExporter::start(settings).map_err(std::io::Error::other)?,
             report_source: OnceLock::new(),
-            writer: parking_lot::Mutex::default(),
         }))
     }
 
@@ -187,7 +183,6 @@ impl World {
 
     /// Commits what is queued and takes no more.
     pub fn close_committers(&self) {
-        drop(self.writer.lock().take());
         let committers = self.committers.write().take();
         drop(committers);
     }
@@ -281,14 +276,6 @@ impl Platform for World {
 
     fn read_from_disk(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
         self.disk_readers.submit(read)
-    }
-
-    fn in_background(&self, work: Box<dyn FnOnce() + Send>) {
-        let mut writer = self.writer.lock();
-        // Waits for the one before.
-        drop(writer.take());
-        let started = BackgroundThread::start("stream-writer", |_| work());
-        *writer = started.inspect_err(|error| tracing::warn!("no thread for a file: {error}")).ok();
     }
 
     fn wait_for_disk(&self, work: &mut dyn FnMut()) {

@@ -1,142 +1,204 @@
-//! Writes streamed blocks on the new replica: collects them in memory, writes them to staged files, and ingests those
-//! files into the tables together with the transfers' checkpoints.
+//! Writes streamed blocks on the new replica. The blocks of a range are gathered, then staged, and then ingested together with those of other ranges.
+//! A transfer's checkpoint is stored after its data.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, mpsc};
+use std::collections::{BTreeMap, BTreeSet};
 
 use starling_format::{FormatVersion, record};
-use starling_message::{Payload, StreamPart};
+use starling_message::StreamPart;
 use starling_planted::{Bug, is_planted};
 use starling_storage::format::FormatError;
-use starling_storage::store::stream::{StagedStream, StreamBatch, StreamBlock, StreamPosition};
+use starling_storage::store::stream::{StagedStream, StreamBlock, StreamPosition};
+use starling_storage::store::stream_parts::IncomingRange;
 use starling_storage::store::{Store, StoreError};
 
 use super::range::{Checkpoint, RangeTransfer, TransferredRange};
 use super::receiver::RangeReceiver;
 use crate::replica::anti_entropy::tick::Tick;
-use crate::shared::context::Context;
 
-/// Bytes that are collected in memory and then written as one file. 8 to 128 MiB.
-const FILE_BYTES: usize = 32 << 20;
-/// Bytes of staged files that are ingested at once. Each ingestion flushes a memtable and brings a compaction closer;
-/// but data that was not ingested is streamed again after a restart. 32 MiB to 1 GiB.
-const INGEST_BYTES: usize = 256 << 20;
+/// The rows in memory may be as large as so many blocks. Beyond that, the range with the most rows is staged.
+const MEMORY_BLOCKS_MAX: usize = 32;
+/// A range is also staged after so many blocks, or so many microseconds. What was not ingested is streamed again after a restart.
+const GATHERED_BLOCKS_MAX: usize = 128;
+const GATHERING_US: u64 = 20_000_000;
+/// Staged data waits until there are so many files, or for so many microseconds. Each ingestion holds up writes, and may flush a memtable.
+const INGESTED_FILES: usize = 12;
+const STAGED_US: u64 = 5_000_000;
+/// No block is requested while so many files wait for compactions, or while so many ranges are staged.
+const STAGED_MAX: usize = 64;
+
+/// The data of a range up to a checkpoint.
+struct Buffered<T> {
+    data: T,
+    checkpoint: Checkpoint,
+    /// Monotonic time, in microseconds.
+    since_us: u64,
+    /// While it is gathered, the size of its blocks. Once it is staged, its size in memory.
+    size_bytes: usize,
+}
 
 /// Streamed data that has arrived but is not part of its tables yet.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct IngestBuffer {
     /// The ranges that have data in the buffer.
     pub ranges: BTreeSet<TransferredRange>,
-    /// The data in memory, and whether it is changes rather than a full copy.
-    batch: Option<(StreamBatch, bool)>,
-    /// Delivers the file that is being written.
-    staging: Option<mpsc::Receiver<Result<StagedStream, StoreError>>>,
-    /// The files that have been written.
-    staged: Vec<StagedStream>,
-    /// Size of `staging` and `staged` together, in bytes.
-    staged_bytes: usize,
+    gathered: BTreeMap<TransferredRange, Buffered<IncomingRange>>,
+    /// Oldest first.
+    staged: Vec<(TransferredRange, Buffered<StagedStream>)>,
+    pub waits_for_compactions: bool,
 }
 
 impl IngestBuffer {
-    /// Writes the batch in memory to a file, in the background while the next blocks arrive.
-    fn stage_batch(&mut self, context: &Arc<Context>) -> Result<(), String> {
-        let Some((batch, _)) = self.batch.take() else { return Ok(()) };
-        debug_assert!(!self.ranges.is_empty(), "buffered data must keep its range from counting as complete");
-        self.wait_for_staging()?;
-        self.staged_bytes += batch.size_bytes;
-        let (sender, receiver) = mpsc::sync_channel(1);
-        let writer = context.clone();
-        let write = move || _ = sender.send(writer.store.range_transfers().stage_stream(batch));
-        self.staging = Some(receiver);
-        context.platform.in_background(Box::new(write));
+    pub fn retain(&mut self, is_kept: impl Fn(&TransferredRange) -> bool) {
+        self.ranges.retain(&is_kept);
+        self.gathered.retain(|range, _| is_kept(range));
+        self.staged.retain(|(range, _)| is_kept(range));
+        self.waits_for_compactions = false;
+    }
+
+    fn staged_files(&self) -> usize {
+        self.staged.iter().map(|(_, staged)| staged.data.file_count()).sum()
+    }
+
+    pub fn is_full(&self, block_bytes: usize) -> bool {
+        let memory_bytes: usize = self.staged.iter().map(|(_, staged)| staged.size_bytes).sum();
+        self.staged_files().max(self.staged.len()) >= STAGED_MAX || memory_bytes > MEMORY_BLOCKS_MAX / 4 * block_bytes
+    }
+
+    fn stage(&mut self, tick: &Tick, range: TransferredRange, goes_on: bool) -> Result<(), StoreError> {
+        let Some(gathered) = self.gathered.get_mut(&range) else { return Ok(()) };
+        let (memory_bytes, checkpoint) = (gathered.data.memory_bytes(), gathered.checkpoint.clone());
+        let data = gathered.data.stage(tick.context.store.range_transfers())?;
+        let size_bytes = if data.has_rows_in_memory() { memory_bytes } else { 0 };
+        self.staged.push((range, Buffered { data, checkpoint, since_us: tick.began_us, size_bytes }));
+        (gathered.since_us, gathered.size_bytes) = (tick.began_us, 0);
+        if !goes_on {
+            self.gathered.remove(&range);
+        }
         Ok(())
     }
 
-    /// Waits until the last file is written.
-    fn wait_for_staging(&mut self) -> Result<(), String> {
-        let Some(staging) = self.staging.take() else { return Ok(()) };
-        let staged = staging.recv().map_err(|_| "the background write did not run")?;
-        self.staged.push(staged.map_err(|error| error.to_string())?);
-        Ok(())
+    /// Adds the block that has moved a transfer from one checkpoint to the next.
+    fn add(
+        &mut self,
+        tick: &Tick,
+        range: TransferredRange,
+        block: &StreamBlock,
+        [before, after]: [Checkpoint; 2],
+    ) -> Result<(), StoreError> {
+        // The transfer may have begun again with another source.
+        if self.gathered.get(&range).is_some_and(|gathered| {
+            gathered.checkpoint != before || gathered.size_bytes > 0 && !gathered.data.takes(block)
+        }) {
+            self.stage(tick, range, false)?;
+        }
+        self.ranges.insert(range);
+        let gathered = self.gathered.entry(range).or_insert_with(|| {
+            let data = IncomingRange::new(range.table, (range.start, range.end));
+            Buffered { data, checkpoint: before, since_us: tick.began_us, size_bytes: 0 }
+        });
+        tick.shared.transfer_progress.count_spliced(gathered.data.add(tick.context.store.range_transfers(), block)?);
+        (gathered.checkpoint, gathered.size_bytes) = (after, gathered.size_bytes + block.entries.len());
+        let block_bytes = tick.context.config.stream_part_bytes;
+        if block.next.is_end()
+            || gathered.size_bytes >= GATHERED_BLOCKS_MAX * block_bytes
+            || tick.began_us >= gathered.since_us + GATHERING_US
+        {
+            self.stage(tick, range, !block.next.is_end())?;
+        }
+        let sizes = self.gathered.iter().map(|(range, gathered)| (gathered.data.memory_bytes(), *range));
+        let is_over = sizes.clone().map(|(size_bytes, _)| size_bytes).sum::<usize>() > MEMORY_BLOCKS_MAX * block_bytes;
+        sizes.max().filter(|_| is_over).map_or(Ok(()), |(_, largest)| self.stage(tick, largest, true))
     }
 }
 
 impl RangeReceiver {
-    /// Adds a block to the buffer and requests the next block. Writes a file, or ingests, once there is enough data.
+    /// Requests the next block of a range, and adds this block to the buffer.
     pub(super) fn on_block(
         &mut self,
         tick: &mut Tick,
         range: TransferredRange,
         part: StreamPart,
-    ) -> Result<(), String> {
+        sent_us: u64,
+    ) -> Result<(), StoreError> {
         let Tick { context, shared, .. } = *tick;
-        let (tokens, text) = ((range.start, range.end), |error: StoreError| error.to_string());
-        let now_us = context.now().us;
-        let next = StreamPosition::decode(&part.next.0).map_err(|error| error.to_string())?;
-        let mut block = StreamBlock { entries: part.entries.0, next };
-        // The range may have left the plan while the request was in flight.
-        let Some(transfer) = self.transfers.get_mut(&range) else { return Ok(()) };
+        let mut block = StreamBlock { entries: part.entries.0, next: StreamPosition::decode(&part.next.0)? };
+        let transfer =
+            self.transfers.get_mut(&range).expect("`replan` forgets the requests of a range that leaves the plan");
         transfer.failures = 0;
-        let only_changed = transfer.only_changed;
-        if only_changed {
-            let Some(values) = resolve_changes(&context.store, range, transfer, block).map_err(text)? else {
-                self.failures = 0;
-                self.request_next(tick);
+        if transfer.only_changed {
+            let Some(values) = resolve_changes(&context.store, range, transfer, block)? else {
+                self.request_more(tick);
                 return Ok(());
             };
             block = values;
         } else if is_planted(Bug::CopyFirstPartOnly) {
             block.next = StreamPosition::END;
         }
+        let before = transfer.checkpoint(range.since);
         transfer.advance(block.next.clone());
+        let after = transfer.checkpoint(range.since);
         self.queue.update(range, transfer);
         self.buffer.ranges.insert(range);
         shared.transfer_progress.block_repair(range.table);
-        self.failures = 0;
         // The source reads the next block while this node processes this one.
-        self.request_next(tick);
-        let fits =
-            |(batch, changes): &(StreamBatch, bool)| *changes == only_changed && batch.takes(range.table, tokens);
-        if !self.buffer.batch.as_ref().is_none_or(fits) {
-            self.buffer.stage_batch(context)?;
-        }
-        let (batch, _) = self.buffer.batch.get_or_insert_with(|| (StreamBatch::new(range.table), only_changed));
-        batch.add(tokens, &block).map_err(text)?;
-        let is_full = batch.size_bytes >= FILE_BYTES;
-        shared.transfer_progress.count_block(self, range.table, block.entries.len() as u64, context.now().us);
-        let continues_batch = |(next, transfer): (&TransferredRange, &RangeTransfer)| {
-            next.table == range.table && transfer.only_changed == only_changed
-        };
-        let is_last = !self.next_range(now_us).is_some_and(continues_batch);
-        if is_full {
-            self.buffer.stage_batch(context)?;
-        }
-        if is_last || self.buffer.staged_bytes >= INGEST_BYTES { self.ingest_buffer(tick) } else { Ok(()) }
+        self.request_more(tick);
+        shared.transfer_progress.count_block(
+            self,
+            range.table,
+            block.entries.len() as u64,
+            [sent_us, context.now().us],
+        );
+        self.buffer.add(tick, range, &block, [before, after])
     }
 
-    /// Ingests all buffered data into its tables, and stores the checkpoints of its transfers.
-    pub(super) fn ingest_buffer(&mut self, tick: &Tick) -> Result<(), String> {
-        self.buffer.stage_batch(tick.context)?;
-        self.buffer.wait_for_staging()?;
-        let IngestBuffer { ranges, batch, staging, staged, .. } = std::mem::take(&mut self.buffer);
-        debug_assert!(batch.is_none() && staging.is_none(), "a checkpoint must not be ahead of the ingested data");
-        let mut checkpoints = Vec::new();
-        for range in &ranges {
-            let RangeTransfer { source, only_changed, at, .. } =
-                self.transfers.get(range).expect("`replan` drops the buffer when one of its ranges leaves the plan");
-            let at = Payload(at.encode());
-            let checkpoint = Checkpoint { since: range.since, source: *source, only_changed: *only_changed, at };
-            let encoded = record::encode(FormatVersion::OLDEST, &checkpoint).map_err(|error| error.to_string())?;
+    /// Ingests some of the buffer if it is due, and stores the checkpoints. Returns whether it has done anything.
+    pub(super) fn ingest_some(&mut self, tick: &Tick) -> Result<bool, StoreError> {
+        let (store, buffer) = (&tick.context.store, &mut self.buffer);
+        let (is_full, is_idle) =
+            (buffer.is_full(tick.context.config.stream_part_bytes), self.requests.by_number.is_empty());
+        // No further block is coming, because the sources are unavailable.
+        while let Some(range) = buffer.gathered.keys().next().filter(|_| is_idle && !is_full) {
+            buffer.stage(tick, *range, false)?;
+        }
+        let Some((_, oldest)) = buffer.staged.first() else { return Ok(false) };
+        // Requests depend on this node while a range is in its second step.
+        let is_urgent = buffer.staged.iter().any(|(_, staged)| staged.checkpoint.only_changed)
+            && !self.requests.by_number.values().any(|request| self.queue.changes.contains(&request.range));
+        let takes_files = is_full
+            || is_idle
+            || buffer.staged_files() >= INGESTED_FILES
+            || tick.began_us >= oldest.since_us + STAGED_US;
+        if !takes_files && !is_urgent {
+            return Ok(false);
+        }
+        if buffer.staged.iter().any(|(range, _)| store.outboxes().of(range.table.id).is_some()) {
+            store.outboxes().before_ingest(tick.context.clock.latest_received())?;
+        }
+        let has_ingested = takes_files
+            && store.range_transfers().ingest_files(buffer.staged.iter_mut().map(|(_, staged)| &mut staged.data))?;
+        buffer.waits_for_compactions = takes_files && !has_ingested && buffer.staged_files() > 0;
+        // A checkpoint must not pass earlier data of its range.
+        let (mut waiting, mut parts, mut checkpoints) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let ready = buffer.staged.extract_if(.., |(range, staged)| {
+            waiting.extend((staged.data.file_count() > 0).then_some(*range));
+            !waiting.contains(range)
+        });
+        for (range, Buffered { data, checkpoint, .. }) in ready {
+            let encoded =
+                record::encode(FormatVersion::OLDEST, &checkpoint).map_err(|_| FormatError::Malformed("checkpoint"))?;
             checkpoints.push((range.key(), encoded));
+            parts.push(data);
         }
-        let outboxes = tick.context.store.outboxes();
-        if ranges.iter().any(|range| outboxes.of(range.table.id).is_some()) {
-            outboxes.before_ingest(tick.context.clock.latest_received()).map_err(|error| error.to_string())?;
+        if parts.is_empty() {
+            return Ok(has_ingested);
         }
-        tick.context.store.range_transfers().ingest_stream(staged, &checkpoints).map_err(|error| error.to_string())?;
-        let is_done = |range: &TransferredRange| self.transfers.get(range).is_some_and(RangeTransfer::is_done);
-        tick.shared.transfer_progress.add_complete(ranges.into_iter().filter(is_done));
-        Ok(())
+        store.range_transfers().ingest_stream(parts, &checkpoints)?;
+        let emptied =
+            buffer.ranges.extract_if(.., |range| !waiting.contains(range) && !buffer.gathered.contains_key(range));
+        tick.shared
+            .transfer_progress
+            .add_complete(emptied.filter(|range| self.transfers.get(range).is_some_and(RangeTransfer::is_done)));
+        Ok(true)
     }
 }
 

@@ -5,7 +5,7 @@
 //! replicas, it transfers from only one of them, and in each step gets the changes once repair has brought that source in
 //! sync with the other replicas. A transfer resumes at its last position after either side restarts.
 //!
-//! On the new replica, [`receiver`] chooses and requests the blocks, and [`ingest`] writes them. On the source,
+//! On the new replica, [`receiver`] chooses the blocks, [`requests`] limits those in flight, and [`ingest`] writes them. On the source,
 //! [`sender`] reads them.
 
 mod ingest;
@@ -13,6 +13,7 @@ mod progress;
 mod queue;
 mod range;
 mod receiver;
+mod requests;
 mod sender;
 mod tracking;
 

@@ -1,6 +1,7 @@
 //! The progress of streaming to this node, which the receiver publishes for bootstrap and for operators.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_cluster::LogPosition;
@@ -22,6 +23,8 @@ pub(crate) struct TransferProgress {
     complete: Mutex<BTreeSet<TransferredRange>>,
     tables: Mutex<BTreeMap<TableRef, TableProgress>>,
     blocked_repairs: Mutex<BlockedRepairs>,
+    /// The received bytes that were stored without being decoded.
+    pub spliced_bytes: AtomicU64,
 }
 
 /// The repair sessions that must wait for a full copy.
@@ -66,10 +69,12 @@ impl TransferTotals {
 }
 
 /// The progress of one table. Times are monotonic microseconds.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct TableProgress {
     summary: RangeSummary,
-    /// When the table's first range was planned.
+    /// The tokens that were copied since this node started, including those of ranges that have left the plan.
+    copied_tokens: f64,
+    /// When the table's first block was requested.
     began_us: u64,
     bytes: u64,
     last_block_us: u64,
@@ -83,23 +88,22 @@ struct RangeSummary {
     ranges: usize,
     /// Number of ranges whose transfer is unfinished.
     ranges_left: usize,
-    /// The fraction of the ranges' tokens that has been copied, from 0 to 1.
-    done: f64,
+    tokens_left: f64,
 }
 
 impl RangeSummary {
     fn of(receiver: &RangeReceiver, table: TableRef) -> Self {
         let first = TransferredRange::first_of(table);
-        let (mut summary, mut copied, mut all) = (RangeSummary::default(), 0.0, 0.0);
+        let mut summary = RangeSummary::default();
         for (range, transfer) in receiver.transfers.range(first..).take_while(|(range, _)| range.table == table) {
             summary.sources.extend(transfer.source.map_or_else(|| transfer.sources.clone(), |source| vec![source]));
             summary.ranges += 1;
             summary.ranges_left += usize::from(!transfer.is_done());
             let width = range.end.0 as f64 - range.start.0 as f64;
-            copied += width * if transfer.only_changed { 1.0 } else { transfer.at.done(range.start, range.end) };
-            all += width;
+            if transfer.needs_full_copy() {
+                summary.tokens_left += width * (1.0 - transfer.at.done(range.start, range.end));
+            }
         }
-        summary.done = if all > 0.0 { copied / all } else { 1.0 };
         summary
     }
 }
@@ -143,23 +147,35 @@ impl TransferProgress {
     }
 
     /// Publishes a new plan. Tables that were in the old plan keep their counters.
-    pub(super) fn set_plan(&self, receiver: &RangeReceiver, now_us: u64) {
+    pub(super) fn set_plan(&self, receiver: &RangeReceiver) {
         let mut tables = self.tables.lock();
         let before = std::mem::take(&mut *tables);
         for table in receiver.tables() {
-            let known = before.get(&table).map(|known| (known.began_us, known.bytes, known.last_block_us));
-            let (began_us, bytes, last_block_us) = known.unwrap_or((now_us, 0, now_us));
-            let summary = RangeSummary::of(receiver, table);
-            tables.insert(table, TableProgress { summary, began_us, bytes, last_block_us });
+            let known = before.get(&table).cloned().unwrap_or_default();
+            tables.insert(table, TableProgress { summary: RangeSummary::of(receiver, table), ..known });
         }
     }
 
+    pub(super) fn count_spliced(&self, bytes: usize) {
+        self.spliced_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
     /// Counts a block that has arrived.
-    pub(super) fn count_block(&self, receiver: &RangeReceiver, table: TableRef, bytes: u64, now_us: u64) {
+    pub(super) fn count_block(
+        &self,
+        receiver: &RangeReceiver,
+        table: TableRef,
+        bytes: u64,
+        [sent_us, now_us]: [u64; 2],
+    ) {
         let mut tables = self.tables.lock();
         debug_assert!(tables.contains_key(&table), "blocks are accepted only for planned ranges");
         if let Some(progress) = tables.get_mut(&table) {
-            progress.summary = RangeSummary::of(receiver, table);
+            let before = std::mem::replace(&mut progress.summary, RangeSummary::of(receiver, table));
+            progress.copied_tokens += (before.tokens_left - progress.summary.tokens_left).max(0.0);
+            if progress.bytes == 0 {
+                progress.began_us = sent_us;
+            }
             progress.bytes += bytes;
             progress.last_block_us = now_us;
         }
@@ -172,13 +188,13 @@ impl TransferProgress {
         let address =
             |host| Some(cluster.topology().member(cluster.topology().index_of(host)?)?.listen_address.to_string());
         named
-            .map(|(table, TableProgress { summary, began_us, bytes, last_block_us })| TableTransfer {
+            .map(|(table, TableProgress { summary, copied_tokens, began_us, bytes, last_block_us })| TableTransfer {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),
                 sources: summary.sources.into_iter().filter_map(address).collect(),
                 ranges: summary.ranges as u64,
                 ranges_left: summary.ranges_left as u64,
-                done: summary.done,
+                done: 1.0 - summary.tokens_left / (copied_tokens + summary.tokens_left).max(1.0),
                 bytes,
                 elapsed_us: last_block_us.saturating_sub(began_us),
             })

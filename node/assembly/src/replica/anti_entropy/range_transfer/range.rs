@@ -46,7 +46,7 @@ impl TransferredRange {
 }
 
 /// The stored position of a transfer, from which it resumes after a restart.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     /// The log entry that began the step of the movement that this position is for.
     pub since: LogPosition,
@@ -117,6 +117,10 @@ impl RangeTransfer {
         debug_assert!(self.sources.contains(&source), "a range is streamed only from a replica whose data is needed");
         (self.source, self.only_changed, self.at) = (Some(source), self.is_joint, StreamPosition::default());
         (self.missing, self.failures) = (None, 0);
+    }
+
+    pub fn checkpoint(&self, since: LogPosition) -> Checkpoint {
+        Checkpoint { since, source: self.source, only_changed: self.only_changed, at: Payload(self.at.encode()) }
     }
 
     /// Whether nothing is left to transfer in this step.

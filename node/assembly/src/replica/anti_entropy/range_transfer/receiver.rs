@@ -1,7 +1,6 @@
-//! The new replica's side of streaming: plans the ranges, chooses their sources, and requests one block after another.
+//! The new replica's side of streaming: plans the ranges, chooses their sources, and requests the blocks of several ranges at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,14 +12,14 @@ use starling_message::{
 };
 use starling_ring::HostId;
 use starling_storage::model::TableRef;
-use starling_storage::store::Store;
-use starling_storage::store::stream::StreamPosition;
+use starling_storage::store::{Store, StoreError};
 
+use super::IDLE_INTERVAL;
 use super::ingest::IngestBuffer;
 use super::progress::TransferTotals;
 use super::queue::RangeQueue;
 use super::range::{CHECKPOINT_PREFIX, Checkpoint, RangeTransfer, TransferredRange};
-use super::{IDLE_INTERVAL, RESPONSE_TIMEOUT_US};
+use super::requests::{BlockRequest, Requests};
 use crate::replica::anti_entropy::replicas::{is_alive, live_members, table_fence};
 use crate::replica::anti_entropy::tick::{Tick, delete_stale_keys};
 use crate::shared::background::{POLL_INTERVAL, Step};
@@ -36,46 +35,18 @@ const FIRST_RETRY_US: u64 = 20_000;
 const RETRY_US: u64 = 1_000_000;
 /// Number of unfinished copies that every step may walk.
 const WALKED_COPIES_MAX: usize = 256;
-
-/// A request for a block that is in flight.
-#[derive(Debug)]
-struct BlockRequest {
-    range: TransferredRange,
-    source: HostId,
-    number: u64,
-    /// Monotonic time, in microseconds.
-    sent_us: u64,
-    /// Whether the response has arrived and was counted, while the request was a prefetch.
-    is_counted: bool,
-}
-
-impl BlockRequest {
-    fn is_lost(&self, tick: &Tick, now_us: u64) -> bool {
-        now_us > self.sent_us + RESPONSE_TIMEOUT_US
-            || !is_alive(tick.cluster, self.source)
-            || tick.shared.has_restarted(self.source, self.sent_us)
-    }
-}
-
-/// The request for the first block of the next range, which is sent while the current range is still streaming.
-#[derive(Debug)]
-struct Prefetch {
-    request: BlockRequest,
-    answer: Option<SyncAnswer>,
-}
+/// Number of ranges among which a step looks for one whose source has room for a request.
+const CANDIDATES_MAX: usize = 32;
 
 /// The ranges that are streamed to this node.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct RangeReceiver {
     pub(super) transfers: BTreeMap<TransferredRange, RangeTransfer>,
     pub(super) queue: RangeQueue,
     pub(super) buffer: IngestBuffer,
-    /// Number of consecutive failures of all transfers. It decides the length of the pause.
-    pub(super) failures: u32,
     /// For the tables that Paxos writes to: the companion with their Paxos state.
     paxos_tables: BTreeMap<TableRef, TableRef>,
-    in_flight: Option<BlockRequest>,
-    prefetch: Option<Prefetch>,
+    pub(super) requests: Requests,
     /// For each table and source: the number of the last request that the source was not ready for.
     postponed: BTreeMap<(TableRef, HostId), u64>,
     /// Monotonic time before which no request is sent, in microseconds.
@@ -90,23 +61,23 @@ pub(crate) struct RangeReceiver {
 }
 
 impl RangeReceiver {
-    /// Handles one response, or requests the next block if none is in flight.
+    /// Handles one response, requests further blocks, and ingests what is due.
     pub fn step(&mut self, tick: &mut Tick) -> Step {
         if tick.is_starting() {
             return Step::Idle(POLL_INTERVAL);
         }
         self.follow_cluster_state(tick);
-        let has_worked =
-            if let Some((from, SyncMessage::Answer { number, answer }, _)) = tick.shared.receiver_inbox.pop() {
-                self.on_answer(tick, from, number, answer);
-                true
-            } else {
-                if self.should_flush(tick.context.now().us) {
-                    let written = self.ingest_buffer(tick);
-                    self.restart_on_error(tick, written);
-                }
-                self.request_next(tick)
-            };
+        let has_received = match tick.shared.receiver_inbox.pop() {
+            Some((from, SyncMessage::Answer { number, answer }, arrived_us)) => {
+                self.on_answer(tick, from, (number, arrived_us), answer).map(|()| true)
+            }
+            _ => {
+                self.forget_lost_requests(tick);
+                Ok(self.request_more(tick))
+            }
+        };
+        let has_worked = has_received.and_then(|has_received| Ok(self.ingest_some(tick)? || has_received));
+        let has_worked = has_worked.inspect_err(|error| self.restart(tick, error)).unwrap_or(true);
         self.publish_blocked_repairs(tick);
         if has_worked {
             Step::Worked { bytes: tick.bytes, is_urgent: false }
@@ -139,6 +110,7 @@ impl RangeReceiver {
         let left = || self.transfers.values().filter(|transfer| !transfer.is_done());
         let progress = format!("{} received, ranges left: {}", self.totals?.size(), left().count());
         Some(match left().filter(|transfer| transfer.is_stalled()).count() {
+            0 if self.buffer.waits_for_compactions => format!("{progress}, waiting for compactions"),
             0 => progress,
             stalled => format!("{progress}, without a live source: {stalled}"),
         })
@@ -203,7 +175,7 @@ impl RangeReceiver {
             CHECKPOINT_PREFIX,
             &self.transfers.keys().map(TransferredRange::key).collect(),
         );
-        shared.transfer_progress.set_plan(self, context.now().us);
+        shared.transfer_progress.set_plan(self);
         shared.transfer_progress.set_complete(self.complete_ranges());
     }
 
@@ -211,13 +183,8 @@ impl RangeReceiver {
     /// transfer of the same range resumes at its checkpoint, so a response to the old transfer would make it skip rows.
     fn forget_outdated(&mut self, is_wanted: impl Fn(&TransferredRange, &[HostId]) -> bool) {
         self.transfers.retain(|range, transfer| is_wanted(range, &transfer.sources));
-        if !self.buffer.ranges.iter().all(|range| self.transfers.contains_key(range)) {
-            // Part of the buffer must not be written any more. Drop all of it, and resume at the checkpoints.
-            let dropped = std::mem::take(&mut self.buffer).ranges;
-            self.transfers.retain(|range, _| !dropped.contains(range));
-        }
-        self.in_flight.take_if(|request| !self.transfers.contains_key(&request.range));
-        self.prefetch.take_if(|prefetch| !self.transfers.contains_key(&prefetch.request.range));
+        self.buffer.retain(|range| self.transfers.contains_key(range));
+        self.requests.by_number.retain(|_, request| self.transfers.contains_key(&request.range));
     }
 
     /// Ends all pauses, because a new log entry or a change of liveness may have removed their causes.
@@ -227,24 +194,21 @@ impl RangeReceiver {
         self.transfers.values_mut().for_each(|transfer| transfer.paused_until_us = 0);
     }
 
-    fn on_answer(&mut self, tick: &mut Tick, from: HostId, number: u64, answer: SyncAnswer) {
+    fn on_answer(
+        &mut self,
+        tick: &mut Tick,
+        from: HostId,
+        (number, arrived_us): (u64, u64),
+        answer: SyncAnswer,
+    ) -> Result<(), StoreError> {
         let now_us = tick.context.now().us;
-        self.count_bytes(tick, number, &answer);
-        if let Some(prefetch) = self.prefetch.as_mut().filter(|prefetch| prefetch.request.number == number) {
-            (prefetch.answer, prefetch.request.is_counted) = (Some(answer), true);
-            return;
-        }
+        self.count_bytes(tick, &answer);
         if matches!(answer, SyncAnswer::Ready(_)) && self.on_source_ready(from, number) {
-            return;
+            return Ok(());
         }
-        let Some(BlockRequest { range, .. }) = self.in_flight.take_if(|request| request.number == number) else {
-            return;
-        };
+        let Some(BlockRequest { range, sent_us, .. }) = self.requests.take(number, arrived_us) else { return Ok(()) };
         match answer {
-            SyncAnswer::Streamed(part) => {
-                let written = self.on_block(tick, range, part);
-                self.restart_on_error(tick, written);
-            }
+            SyncAnswer::Streamed(part) => self.on_block(tick, range, part, sent_us)?,
             SyncAnswer::NotYet => self.wait_for_source(range.table, from, number, now_us),
             other => {
                 if let SyncAnswer::Stale(position) = other {
@@ -253,19 +217,19 @@ impl RangeReceiver {
                 tracing::debug!(?range, %from, "streaming request failed: {other:?}");
                 self.on_source_failure(&range, now_us);
                 // The first failures are normal, while a log entry has reached only one of the two nodes.
-                if self.paused_until_us >= now_us + RETRY_US
+                if self.transfers[&range].paused_until_us >= now_us + RETRY_US
                     && !matches!(other, SyncAnswer::Refused(ReplicaFailure::Gone))
                 {
                     tick.note_error(format!("{} does not send its data: {other:?}", tick.cluster.node_name(from)));
                 }
             }
         }
+        Ok(())
     }
 
     /// Counts a block against the byte rate when it arrives, even if it is dropped later.
-    fn count_bytes(&mut self, tick: &mut Tick, number: u64, answer: &SyncAnswer) {
-        let is_counted = self.in_flight.as_ref().is_some_and(|request| request.number == number && request.is_counted);
-        if let (SyncAnswer::Streamed(part), false) = (answer, is_counted) {
+    fn count_bytes(&mut self, tick: &mut Tick, answer: &SyncAnswer) {
+        if let SyncAnswer::Streamed(part) = answer {
             let size_bytes = part.entries.0.len() as u64;
             tick.bytes += size_bytes;
             self.totals.iter_mut().for_each(|totals| totals.bytes += size_bytes);
@@ -273,35 +237,29 @@ impl RangeReceiver {
         }
     }
 
-    /// Requests the next block, unless a request is in flight or the receiver is paused. Returns whether it did.
-    pub(super) fn request_next(&mut self, tick: &mut Tick) -> bool {
-        let (cluster, now_us) = (tick.cluster, tick.context.now().us);
-        if let Some(lost) = self.in_flight.take_if(|request| request.is_lost(tick, now_us)) {
-            tick.note_error(format!("{} has not answered a request for data", cluster.node_name(lost.source)));
-            self.on_source_failure(&lost.range, now_us);
+    fn forget_lost_requests(&mut self, tick: &Tick) {
+        while let Some(lost) = self.requests.take_lost(tick) {
+            tick.note_error(format!("{} has not answered a request for data", tick.cluster.node_name(lost.source)));
+            self.on_source_failure(&lost.range, tick.began_us);
         }
-        // A prefetched block expires, because it must be written here before other replicas may purge any of its data.
-        self.prefetch.take_if(|prefetch| prefetch.request.is_lost(tick, now_us));
-        let Some((range, source)) = self.next_with_source(now_us, |host| is_alive(cluster, host)) else { return false };
-        self.in_flight = match self.take_prefetch(&range, source) {
-            Some(Prefetch { request, answer }) => {
-                if let Some(answer) = answer {
-                    let message = SyncMessage::Answer { number: request.number, answer };
-                    tick.shared.receiver_inbox.requeue((source, message, tick.context.now().us));
-                }
-                Some(request)
-            }
-            None => self.send_request(tick, range, source),
-        };
-        if self.prefetch.is_none() && may_prefetch(tick) {
-            let following = self.range_to_prefetch(&range, |host| is_alive(cluster, host));
-            let request = following.and_then(|(range, source)| self.send_request(tick, range, source));
-            self.prefetch = request.map(|request| Prefetch { request, answer: None });
-        }
-        self.in_flight.is_some()
     }
 
-    fn send_request(&self, tick: &mut Tick, range: TransferredRange, source: HostId) -> Option<BlockRequest> {
+    /// Requests as many blocks as may be in flight. Returns whether it has requested any.
+    pub(super) fn request_more(&mut self, tick: &Tick) -> bool {
+        let (before, block_bytes) = (self.requests.by_number.len(), tick.context.config.stream_part_bytes);
+        let blocks_per_s = tick.context.live_settings.read().anti_entropy_throttle.bytes as usize / block_bytes.max(1);
+        while self.requests.has_room(blocks_per_s)
+            && !self.buffer.is_full(block_bytes)
+            && let Some((range, source)) =
+                self.next_with_source(tick.context.now().us, |host| is_alive(tick.cluster, host))
+            && let Some(number) = self.send_request(tick, range, source)
+        {
+            self.requests.by_number.insert(number, BlockRequest { range, source, sent_us: tick.context.now().us });
+        }
+        self.requests.by_number.len() > before
+    }
+
+    fn send_request(&self, tick: &Tick, range: TransferredRange, source: HostId) -> Option<u64> {
         let transfer = self.transfers.get(&range).expect("the range was chosen from the planned transfers");
         debug_assert_eq!(transfer.source, Some(source), "a transfer's position is valid only for its own source");
         let fence = table_fence(tick.cluster, tick.cluster.table_ranges(range.table.id)?);
@@ -310,22 +268,21 @@ impl RangeReceiver {
         let (number, table) = (tick.next_request_number(), (range.table.id.0, range.table.incarnation));
         let message = SyncMessage::Ask { number, table, purge_before_s: i64::MIN, fence, ask };
         tick.context.send(Destination::Host(source), PeerMessage::Sync(message));
-        Some(BlockRequest { range, source, number, sent_us: tick.context.now().us, is_counted: false })
+        Some(number)
     }
 
-    /// If received data could not be written, drops all state in memory and resumes at the checkpoints.
-    fn restart_on_error(&mut self, tick: &Tick, written: Result<(), String>) {
-        if let Err(error) = written {
-            if !self.transfers.keys().any(|range| tick.is_gone(range.table)) {
-                let error = format!("cannot store streamed data, and will stream it again: {error}");
-                tracing::warn!("{error}");
-                tick.note_error(error);
-            }
-            let RangeReceiver { failures, planned_for, alive, totals, .. } = std::mem::take(self);
-            *self = RangeReceiver { failures, planned_for, alive, totals, ..RangeReceiver::default() };
-            self.back_off(tick.context.now().us);
-            self.replan(tick);
+    /// Drops all state in memory and resumes at the checkpoints, because received data could not be written.
+    fn restart(&mut self, tick: &Tick, error: &StoreError) {
+        let is_dropped = self.transfers.keys().any(|range| tick.is_gone(range.table));
+        let RangeReceiver { planned_for, alive, totals, .. } = std::mem::take(self);
+        *self = RangeReceiver { planned_for, alive, totals, ..RangeReceiver::default() };
+        self.paused_until_us = tick.context.now().us + if is_dropped { FIRST_RETRY_US } else { RETRY_US };
+        if !is_dropped {
+            let error = format!("cannot store streamed data, and will stream it again: {error}");
+            tracing::warn!("{error}");
+            tick.note_error(error);
         }
+        self.replan(tick);
     }
 
     /// The tables that have ranges to transfer.
@@ -347,14 +304,17 @@ impl RangeReceiver {
         ranges.iter().map(|range| (range, self.transfers.get(range).expect("`replan` rebuilds the queue")))
     }
 
-    /// The next range to transfer. Changes go before full copies, because the source has to track them until then.
-    pub(super) fn next_range(&self, now_us: u64) -> Option<(&TransferredRange, &RangeTransfer)> {
-        let is_ready = |(range, transfer): &(&TransferredRange, &RangeTransfer)| {
+    /// The ranges whose next block can be requested. Changes go before full copies, because the source has to track them until then.
+    fn ready_ranges(&self, now_us: u64) -> impl Iterator<Item = TransferredRange> {
+        let is_ready = move |(range, transfer): &(&TransferredRange, &RangeTransfer)| {
             debug_assert!(!transfer.is_done(), "a finished transfer leaves the queue");
             let is_due = !transfer.is_stalled() && now_us >= transfer.paused_until_us;
-            is_due && !(transfer.is_joint && self.lacks_paxos_state(range))
+            is_due && !self.requests.has(range) && !(transfer.is_joint && self.lacks_paxos_state(range))
         };
-        self.queued(&self.queue.changes).chain(self.queued(&self.queue.copies)).find(is_ready)
+        self.queued(&self.queue.changes)
+            .chain(self.queued(&self.queue.copies))
+            .filter(is_ready)
+            .map(|(range, _)| *range)
     }
 
     /// Whether the Paxos state of a range has yet to arrive. That state tells which write a replica has applied, so it must not
@@ -373,37 +333,17 @@ impl RangeReceiver {
         now_us: u64,
         is_alive: impl Fn(HostId) -> bool,
     ) -> Option<(TransferredRange, HostId)> {
-        if self.in_flight.is_some() || now_us < self.paused_until_us {
+        if now_us < self.paused_until_us {
             return None;
         }
-        let range = *self.next_range(now_us)?.0;
-        let source = self.choose_source(&range, is_alive);
-        if source.is_none() {
-            self.on_source_failure(&range, now_us);
+        for range in Vec::from_iter(self.ready_ranges(now_us).take(CANDIDATES_MAX)) {
+            match self.choose_source(&range, &is_alive) {
+                Some(source) if self.requests.has_room_for(source) => return Some((range, source)),
+                Some(_) => {}
+                None => self.on_source_failure(&range, now_us),
+            }
         }
-        Some((range, source?))
-    }
-
-    /// The range after `range` and its source, if both ranges need a full copy and the later one has not begun.
-    fn range_to_prefetch(
-        &mut self,
-        range: &TransferredRange,
-        is_alive: impl Fn(HostId) -> bool,
-    ) -> Option<(TransferredRange, HostId)> {
-        self.transfers.get(range).filter(|transfer| transfer.needs_full_copy())?;
-        let mut later = self.transfers.range((Bound::Excluded(range), Bound::Unbounded));
-        let next = later.find(|(_, transfer)| transfer.needs_full_copy() && !transfer.is_stalled());
-        let next = *next.filter(|(_, transfer)| transfer.at == StreamPosition::default())?.0;
-        Some((next, self.choose_source(&next, is_alive)?))
-    }
-
-    /// Takes the prefetch, if it is for the next block of this range and from this source.
-    fn take_prefetch(&mut self, range: &TransferredRange, source: HostId) -> Option<Prefetch> {
-        self.transfers
-            .get(range)
-            .filter(|transfer| !transfer.only_changed && transfer.at == StreamPosition::default())?;
-        let prefetch = self.prefetch.take_if(|prefetch| prefetch.request.range == *range)?;
-        Some(prefetch).filter(|prefetch| prefetch.request.source == source)
+        None
     }
 
     /// The source of a range, if it is alive. Chooses one if the range has none yet, or after too many failures.
@@ -414,36 +354,25 @@ impl RangeReceiver {
         // The start token spreads neighbouring ranges over the sources.
         let candidate = candidates.get(range.start.0.unsigned_abs() as usize % candidates.len().max(1));
         if let Some(candidate) = candidate.filter(|_| may_switch) {
-            self.failures = 0;
             transfer.switch_source(*candidate);
             self.queue.update(*range, transfer);
         }
         transfer.source.filter(|source| is_alive(*source))
     }
 
-    /// Whether the buffer has data and no further block is coming: the remaining ranges are no longer wanted, or their
-    /// source is unavailable.
-    fn should_flush(&self, now_us: u64) -> bool {
-        let is_stalled = || now_us < self.paused_until_us || self.next_range(now_us).is_none();
-        !self.buffer.ranges.is_empty() && self.in_flight.is_none() && is_stalled()
-    }
-
-    /// Counts a failure against the source of one range, and pauses.
+    /// Counts a failure against the source of one range, and pauses that range.
     fn on_source_failure(&mut self, range: &TransferredRange, now_us: u64) {
-        self.transfers.entry(*range).and_modify(|transfer| transfer.failures = transfer.failures.saturating_add(1));
-        self.back_off(now_us);
-    }
-
-    /// Counts a failure, abandons the requests in flight, and pauses.
-    fn back_off(&mut self, now_us: u64) {
-        (self.in_flight, self.prefetch) = (None, None);
-        self.paused_until_us = now_us + FIRST_RETRY_US.saturating_mul(2u64.saturating_pow(self.failures)).min(RETRY_US);
-        self.failures = self.failures.saturating_add(1);
+        let Some(transfer) = self.transfers.get_mut(range) else { return };
+        transfer.paused_until_us =
+            now_us + FIRST_RETRY_US.saturating_mul(2u64.saturating_pow(transfer.failures)).min(RETRY_US);
+        transfer.failures = transfer.failures.saturating_add(1);
+        // The same cause may fail all ranges, so the pause limits the rate of their requests.
+        self.paused_until_us = self.paused_until_us.max(now_us + FIRST_RETRY_US);
     }
 
     /// The source is not ready to send a range's changes. Pauses all transfers of that table's changes from that source.
     fn wait_for_source(&mut self, table: TableRef, source: HostId, number: u64, now_us: u64) {
-        self.postponed.insert((table, source), number);
+        self.postponed.entry((table, source)).and_modify(|last| *last = number.max(*last)).or_insert(number);
         self.pause_changes(table, source, now_us + RETRY_US);
     }
 
@@ -461,11 +390,6 @@ impl RangeReceiver {
             }
         }
     }
-}
-
-/// Below one block per second, a prefetch gains nothing, and its block may expire during the pauses.
-fn may_prefetch(tick: &Tick) -> bool {
-    tick.context.live_settings.read().anti_entropy_throttle.bytes >= tick.context.config.stream_part_bytes as u64
 }
 
 fn load_checkpoint(store: &Store, range: &TransferredRange) -> Option<Checkpoint> {
@@ -505,20 +429,15 @@ mod tests {
     #[test]
     fn requests_and_data_of_a_transfer_are_forgotten_when_its_sources_change() {
         let (mut receiver, second) = half_streamed();
-        let request = |range| BlockRequest {
-            range,
-            source: HostId(Uuid::from_u128(1)),
-            number: 7,
-            sent_us: 0,
-            is_counted: false,
-        };
-        receiver.in_flight = Some(request(second));
+        receiver
+            .requests
+            .by_number
+            .insert(7, BlockRequest { range: second, source: HostId(Uuid::from_u128(1)), sent_us: 0 });
         receiver.forget_outdated(|_, _| true);
-        assert!(receiver.in_flight.is_some() && receiver.transfers.len() == 2);
+        assert!(receiver.requests.has(&second) && receiver.transfers.len() == 2);
 
-        receiver.prefetch = Some(Prefetch { request: request(second), answer: None });
         receiver.forget_outdated(|range, _| *range != second);
-        assert!(receiver.in_flight.is_none() && receiver.prefetch.is_none());
+        assert!(!receiver.requests.has(&second));
         assert_eq!(receiver.buffer.ranges.len(), 1, "the other range keeps its data");
 
         receiver.forget_outdated(|_, _| false);
@@ -534,18 +453,18 @@ mod tests {
         receiver.queue = RangeQueue::of(&receiver.transfers);
         receiver.wait_for_source(second.table, source, 7, 0);
         assert!(!receiver.on_source_ready(source, 8), "this response is for another request");
-        assert!(receiver.next_range(1).is_none());
-        assert!(receiver.next_range(RETRY_US).is_some(), "the source's message may be lost");
+        assert!(receiver.ready_ranges(1).next().is_none());
+        assert!(receiver.ready_ranges(RETRY_US).next().is_some(), "the source's message may be lost");
         assert!(receiver.on_source_ready(source, 7));
-        assert!(receiver.next_range(1).is_some());
+        assert!(receiver.ready_ranges(1).next().is_some());
     }
 
     #[test]
     fn pause_after_failures_begins_short_and_ends_when_the_cluster_changes() {
-        let (mut receiver, _) = half_streamed();
+        let (mut receiver, second) = half_streamed();
         let pauses_ms = [(); 8].map(|()| {
-            receiver.back_off(0);
-            receiver.paused_until_us / 1_000
+            receiver.on_source_failure(&second, 0);
+            receiver.transfers[&second].paused_until_us / 1_000
         });
         assert_eq!(pauses_ms, [20, 40, 80, 160, 320, 640, 1_000, 1_000]);
         assert!(receiver.next_with_source(1, |_| true).is_none());
@@ -574,17 +493,33 @@ mod tests {
     }
 
     #[test]
-    fn buffer_is_flushed_when_no_further_block_is_coming() {
+    fn requests_spread_over_the_sources_and_slow_responses_narrow_them() {
         let (mut receiver, second) = half_streamed();
-        assert!(!receiver.should_flush(0), "the second range follows");
-        receiver.transfers.remove(&second);
+        let transfer = |start: i64| {
+            let sources = vec![HostId(Uuid::from_u128((start / 20) as u128))];
+            (
+                TransferredRange { start: Token(start), ..second },
+                RangeTransfer::new(sources, false, LogPosition::ZERO, None),
+            )
+        };
+        receiver.transfers = (0..40).map(transfer).collect();
         receiver.queue = RangeQueue::of(&receiver.transfers);
-        assert!(receiver.should_flush(0), "the second range is no longer wanted");
-        assert!(receiver.complete_ranges().is_empty());
-
-        let (mut receiver, _) = half_streamed();
-        receiver.back_off(0);
-        assert!(receiver.should_flush(1), "the source of the second range is down");
-        assert!(!receiver.should_flush(RETRY_US));
+        let rounds = [1, 1, 1, 1, 9_000_000, 1].map(|took_us| {
+            let mut by_source = [0, 0];
+            while receiver.requests.has_room(usize::MAX) {
+                let (range, source) = receiver.next_with_source(0, |_| true).unwrap();
+                assert!(
+                    receiver
+                        .requests
+                        .by_number
+                        .insert(range.start.0 as u64, BlockRequest { range, source, sent_us: 0 })
+                        .is_none()
+                );
+                by_source[source.0.as_u128() as usize] += 1;
+            }
+            (0..40).for_each(|number| _ = receiver.requests.take(number, took_us));
+            by_source
+        });
+        assert_eq!(rounds, [[2, 0], [4, 0], [5, 3], [5, 5], [5, 5], [1, 0]]);
     }
 }

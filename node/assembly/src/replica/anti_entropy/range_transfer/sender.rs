@@ -1,6 +1,6 @@
 //! The source's side of streaming: reads the blocks that new replicas request, in their stored form.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use starling_cluster::LogPosition;
@@ -10,7 +10,7 @@ use starling_message::{
 use starling_ring::{HostId, Token};
 use starling_storage::model::{TableId, TableRef};
 use starling_storage::store::StoreError;
-use starling_storage::store::stream::{StreamBlock, StreamPosition, Streamed};
+use starling_storage::store::stream::{StreamPosition, Streamed};
 use starling_storage::store::stream_changes::LackingKeys;
 
 use super::progress::TransferTotals;
@@ -23,24 +23,16 @@ use crate::shared::background::{POLL_INTERVAL, Step};
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::reply::storage_failure;
 
-/// Maximum number of blocks that are read ahead. A new replica transfers two ranges at a time.
-const READ_AHEAD_MAX: usize = 4;
+/// From this format version on, all new replicas understand a copy in parts.
+const PARTS_SINCE: u8 = 8;
 /// At a low byte rate, blocks are small enough for this many per second. So no request waits long for its turn.
 const BLOCKS_PER_S_MIN: u64 = 4;
-
-/// The block after one that was sent. It is read before it is requested.
-#[derive(Debug)]
-struct ReadAhead {
-    table: TableRef,
-    range: (Token, Token),
-    after: StreamPosition,
-    block: Option<StreamBlock>,
-}
 
 /// Streams ranges from this node to new replicas.
 #[derive(Default)]
 pub(crate) struct RangeSender {
-    upcoming: VecDeque<ReadAhead>,
+    /// The log entry that began the newest movement of which this node has sent a block.
+    newest_movement: LogPosition,
     tracking: Tracking,
     /// The ranges whose changes are no longer tracked, by table and last token, each with the log entry that began the
     /// second step in which tracking ended.
@@ -57,7 +49,7 @@ pub(crate) struct RangeSender {
 }
 
 impl RangeSender {
-    /// Responds to one request, or reads one block ahead.
+    /// Responds to one request.
     pub fn step(&mut self, tick: &mut Tick) -> Step {
         if tick.is_starting() {
             return Step::Idle(POLL_INTERVAL);
@@ -69,7 +61,7 @@ impl RangeSender {
             if tick.began_us < arrived_us + RESPONSE_TIMEOUT_US {
                 self.respond(tick, from, message);
             }
-        } else if !self.read_ahead(tick) {
+        } else {
             return if self.totals_by_peer.is_empty() {
                 Step::Idle(IDLE_INTERVAL)
             } else {
@@ -86,13 +78,12 @@ impl RangeSender {
         each.reduce(|all, next| format!("{all}, {next}"))
     }
 
-    /// After a new log entry: drops the blocks that were read ahead, and forgets the ranges that no longer move.
+    /// After a new log entry: forgets the ranges that no longer move.
     fn follow_cluster_state(&mut self, tick: &Tick) {
         let Tick { cluster, context, began_us, .. } = *tick;
         if std::mem::replace(&mut self.position, cluster.metadata.position) == cluster.metadata.position {
             return;
         }
-        self.upcoming.clear();
         self.triggers.forget_dropped_tables(tick);
         self.tracking.retain(&context.store, |table, _, end| is_source(cluster, table, end));
         self.closed_in.retain(|(table, end), _| is_source(cluster, *table, *end));
@@ -135,23 +126,31 @@ impl RangeSender {
         let block_bytes = block_bytes(tick);
         let store = &context.store;
         let _no_purge = context.purging.lock();
+        let movement = cluster.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
         let block = match &request.wanted {
             StreamWanted::All => {
                 if after == StreamPosition::default() && is_source(cluster, table, range.1) {
                     self.tracking.begin_copy(store, from, table, range);
                     self.closed_in.remove(&(table, range.1));
                 }
-                self.next_block(tick, (table, range), &after, block_bytes)?
+                if movement.is_none_or(|movement| movement.since > self.newest_movement) {
+                    self.newest_movement = movement.map_or(self.newest_movement, |movement| movement.since);
+                    store.range_transfers().note_new_movement();
+                }
+                match cluster.metadata.format_version.number() >= PARTS_SINCE {
+                    true => store.range_transfers().copy_block(table, range, &after, block_bytes)?,
+                    false => store.range_transfers().stream_block(table, range, &after, Streamed::All, block_bytes)?,
+                }
             }
             StreamWanted::Changed(others) => {
                 let pending: Vec<HostId> =
                     others.iter().copied().filter(|other| !shared.repairs.is_in_sync(cluster, table, *other)).collect();
                 if !pending.is_empty() {
                     self.triggers.require_in_sync(tick, table, &pending);
-                    self.postponed.insert((table, from), (number, pending));
+                    let last = self.postponed.get(&(table, from)).map_or(number, |(last, _)| number.max(*last));
+                    self.postponed.insert((table, from), (last, pending));
                     return Ok(SyncAnswer::NotYet);
                 }
-                let movement = cluster.table_ranges(table.id).and_then(|ranges| ranges.movement(range.1));
                 if let Some(movement) = movement.filter(|movement| movement.is_joint) {
                     // If the movement was taken back since tracking ended, the tracked keys are incomplete.
                     if self.closed_in.insert((table, range.1), movement.since).is_some_and(|at| at != movement.since) {
@@ -188,54 +187,6 @@ impl RangeSender {
             }
             !is_ready && cluster.table_ranges(table.id).is_some_and(|ranges| ranges.is_moving())
         });
-    }
-
-    /// The next block of a full copy. It may have been read ahead.
-    fn next_block(
-        &mut self,
-        tick: &Tick,
-        (table, range): (TableRef, (Token, Token)),
-        after: &StreamPosition,
-        block_bytes: usize,
-    ) -> Result<StreamBlock, StoreError> {
-        debug_assert!(tick.context.purging.is_locked(), "no purge may run while a block is read");
-        let index = self.upcoming.iter().position(|next| (next.table, next.range) == (table, range));
-        let next = index.and_then(|index| self.upcoming.remove(index));
-        let block = match next.filter(|next| next.after == *after).and_then(|next| next.block) {
-            Some(block) => block,
-            None => {
-                tick.context.store.range_transfers().stream_block(table, range, after, Streamed::All, block_bytes)?
-            }
-        };
-        if !block.next.is_end() {
-            if self.upcoming.len() == READ_AHEAD_MAX {
-                self.upcoming.pop_front();
-            }
-            self.upcoming.push_back(ReadAhead { table, range, after: block.next.clone(), block: None });
-        }
-        Ok(block)
-    }
-
-    /// Reads the block that will be requested next, while the previous block is in flight. Later writes to the block's
-    /// keys are not lost: they are streamed with the changes. Returns whether there was such a block.
-    fn read_ahead(&mut self, tick: &Tick) -> bool {
-        let Some((index, next)) = self.upcoming.iter_mut().enumerate().find(|(_, next)| next.block.is_none()) else {
-            return false;
-        };
-        let _no_purge = tick.context.purging.lock();
-        let block_bytes = block_bytes(tick);
-        match tick.context.store.range_transfers().stream_block(
-            next.table,
-            next.range,
-            &next.after,
-            Streamed::All,
-            block_bytes,
-        ) {
-            Ok(block) => next.block = Some(block),
-            // The block is read again when it is requested, and the requester then gets the error.
-            Err(_) => _ = self.upcoming.remove(index),
-        }
-        true
     }
 }
 

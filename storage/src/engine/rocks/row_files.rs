@@ -1,0 +1,102 @@
+//! Reads the stored blocks of a range for a new replica, and creates the files for them there.
+
+use std::io::{self, Write};
+
+use rocksdb::{DBRawIterator, ReadTier, properties};
+use starling_encryption::{DecryptedFile, EncryptedFile};
+use starling_splice::{Cut, FileBounds, Finished};
+
+use super::disk_use::{NEAR_STALL_BYTES, NEAR_STALL_FILES};
+use super::{RocksEngine, engine_error, read_options};
+use crate::engine::row_files::{RowFiles, file_error};
+use crate::engine::{EngineError, Space, StagedFile};
+
+/// A file's part of a range is copied in blocks from this size on, in bytes without compression. Each such part makes a file on the new replica.
+const LARGE_BYTES: u64 = 1 << 20;
+/// Number of bytes between two syncs of a new file. A sync of the commit log may wait behind them.
+const SYNCED_BYTES: u64 = 2 << 20;
+/// A cursor takes so many steps towards a key before it seeks.
+const STEPS_MAX: usize = 8;
+
+impl RocksEngine {
+    fn rows_in(&self, tier: ReadTier, start: &[u8], end: &[u8]) -> Result<DBRawIterator<'_>, EngineError> {
+        let mut options = read_options(tier);
+        options.fill_cache(false);
+        options.set_iterate_range(start..end);
+        Ok(self.db.raw_iterator_cf_opt(self.family(Space::Rows)?, options))
+    }
+}
+
+impl RowFiles for RocksEngine {
+    fn flush_rows(&self) -> Result<(), EngineError> {
+        self.check()?;
+        self.stop_on(self.db.flush_cf(self.family(Space::Rows)?))
+    }
+
+    fn cut(&self, keys @ [_, start, end]: [&[u8]; 3], bytes_max: usize) -> Result<Option<Finished>, EngineError> {
+        // The memtables come first, so that a flush cannot hide a row. The cursor also keeps its files on the disk.
+        let mut recent = self.rows_in(ReadTier::Memtable, start, end)?;
+        let (files, mut present) = (self.row_file_bounds(), self.rows_in(ReadTier::All, start, end)?);
+        if self.separate_family_in(Space::Rows, start, end).is_some() {
+            return Ok(None);
+        }
+        let open =
+            |file: &FileBounds| DecryptedFile::open(&self.path.join(format!("{:06}.sst", file.number)), &self.keys);
+        let cut = Cut::begin(files.as_deref().map_err(Clone::clone)?, open, keys, bytes_max, LARGE_BYTES);
+        let Some(mut cut) = readable(cut).flatten() else { return Ok(None) };
+        recent.seek_to_first();
+        while recent.item().is_some_and(|(key, value)| cut.add_row(key, value)) {
+            recent.next();
+        }
+        recent.status().map_err(|error| engine_error(&error))?;
+        for (index, key) in cut.replaced().iter().enumerate() {
+            let is_behind = |rows: &DBRawIterator<'_>| rows.key().is_some_and(|at| *at < **key);
+            for _ in 0..STEPS_MAX {
+                if is_behind(&present) {
+                    present.next();
+                }
+            }
+            if index == 0 || is_behind(&present) {
+                present.seek(key);
+            }
+            if present.item().is_none_or(|(at, value)| at == key && !cut.add_row(key, value)) {
+                break;
+            }
+        }
+        present.status().map_err(|error| engine_error(&error))?;
+        Ok(readable(cut.finish()))
+    }
+
+    fn create(&self) -> Result<(StagedFile, Box<dyn Write + Send>), EngineError> {
+        let staged = self.next_staged_file(Space::Rows);
+        let output = EncryptedFile::create(&staged.path, &self.keys, SYNCED_BYTES).map_err(file_error)?;
+        Ok((staged, Box::new(output)))
+    }
+
+    fn check_fits(&self, size_bytes: usize) -> Result<(), EngineError> {
+        self.background.disk.check_fits(size_bytes)
+    }
+
+    /// A file that overlaps recent writes lands in level 0.
+    fn room(&self) -> usize {
+        let number = |space, property: &properties::PropName| {
+            self.db.property_int_value_cf(self.family(space).ok()?, property).ok()?
+        };
+        let flushed =
+            [Space::Rows, Space::Headers].map(|space| number(space, &properties::num_files_at_level(0)).unwrap_or(0));
+        let is_behind = self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES) >= NEAR_STALL_BYTES / 2;
+        // The ingestion also flushes a memtable.
+        let room = if is_behind { 0 } else { NEAR_STALL_FILES.saturating_sub(flushed[0].max(flushed[1]) + 2) };
+        if room == 0 {
+            self.background.hurry();
+        }
+        room as usize
+    }
+}
+
+/// If a file is damaged, the read of its rows reports that with the remedy.
+fn readable<T>(outcome: io::Result<T>) -> Option<T> {
+    outcome
+        .inspect_err(|error| tracing::warn!("streaming reads rows, because it cannot copy stored blocks: {error}"))
+        .ok()
+}
