@@ -7,7 +7,7 @@
 #   second     only a second node joins the first, and copies all data. It also prints the CPU time of the first repair
 # The data is loaded into one node and compacted. With FRESH=1, it is written to three nodes instead, and not compacted.
 # With READINGS, it is a time series of so many rows. LOADED names a directory that keeps the first node's data for further runs.
-# Usage: [CASES="idle paced saturated"] [KEYS=9000000] [VALUE_BYTES=200] [BASELINE_S=20] benches/cluster/members.sh STARLING [RATE]
+# Usage: [CASES="idle paced saturated"] [KEYS=14000000] [VALUE_BYTES=200] [BASELINE_S=20] benches/cluster/members.sh STARLING [RATE]
 set -euo pipefail
 starling=${1:?usage: benches/cluster/members.sh STARLING [RATE]}
 read -r -a cases <<<"${CASES:-idle paced saturated}"
@@ -15,7 +15,7 @@ for name in "${cases[@]}"; do
     [[ $name =~ ^(idle|paced|saturated|second)$ ]] || { echo "CASES: $name is none of idle, paced, saturated, second" >&2; exit 2; }
 done
 network=127.0.79
-keys=${KEYS:-9000000}
+keys=${KEYS:-14000000}
 # The time limit of a join, and of a load.
 ready_s=900
 # The load begins this long before a join or a decommission, and ends this long after it.
