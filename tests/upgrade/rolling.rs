@@ -155,7 +155,11 @@ async fn nodes_are_upgraded_one_by_one_without_a_failed_request() {
 fn a_node_joins_from_the_release_before() {
     let mut cluster = Cluster::with_long_timeouts("join-released");
     let mut first = spliced::prepare(&cluster);
-    downgrade(&mut first);
+    // Clusters of the first format versions cannot move data.
+    match released_format_version() {
+        ..3 => first.set_environment("STARLING_FORMAT_VERSION_MAX", "7"),
+        _ => downgrade(&mut first),
+    }
     let expected = spliced::load(cluster.add_prepared(first).address);
     let mut joiner = spliced::prepare(&cluster);
     joiner.begin();

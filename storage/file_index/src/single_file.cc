@@ -5,8 +5,10 @@
 #include <algorithm>
 #include <stdexcept>
 
+#include "rocksdb/cache.h"
 #include "rocksdb/db.h"
 #include "rocksdb/sst_file_reader.h"
+#include "rocksdb/table.h"
 #include "starling-file-index/src/single_file.rs.h"
 
 // As in RocksDB's c.cc.
@@ -20,9 +22,16 @@ struct rocksdb_column_family_handle_t {
 
 namespace starling {
 
+constexpr size_t kCacheBytes = 16 << 20;
+
 Scanned scan_file(rocksdb_t* db, rocksdb_column_family_handle_t* family, rust::Slice<const uint8_t> path,
                   rust::Slice<const uint8_t> after) {
-  rocksdb::SstFileReader reader(db->rep->GetOptions(family->rep));
+  rocksdb::Options options = db->rep->GetOptions(family->rep);
+  // Spliced files have no id, so such readers would find each other's blocks in a shared cache.
+  auto blocks = *options.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>();
+  blocks.block_cache = rocksdb::NewLRUCache(kCacheBytes, /*num_shard_bits=*/0);
+  options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(blocks));
+  rocksdb::SstFileReader reader(options);
   if (const auto status = reader.Open(std::string(path.begin(), path.end())); !status.ok()) {
     throw std::runtime_error(status.ToString());
   }

@@ -24,6 +24,8 @@ struct Layer<'a, R> {
     blocks: Vec<Indexed>,
     /// Whether the file has enough of the whole range for a file on the new replica.
     is_large: bool,
+    /// The size of its blocks in the whole range.
+    stored_bytes: u64,
 }
 
 #[derive(Default)]
@@ -103,14 +105,14 @@ pub struct Finished {
 }
 
 impl<'a, R: Read + Seek> Cut<'a, R> {
-    /// Takes about `bytes_max` of the files from `start` on. The files must be sorted by their first keys. A file is large if its rows in the
-    /// whole range have `large_bytes` without compression. Returns `None` if the keys are in no large file, or meet a range deletion.
+    /// Takes about `bytes_max` of the files from `start` on. The files must be sorted by their first keys. `is_large` gets the size of a file's rows in the
+    /// whole range, with and without compression. Returns `None` if the keys are in no large file, or meet a range deletion.
     pub fn begin(
         files: &'a [FileBounds],
         open: impl Fn(&FileBounds) -> Result<R>,
         [range_start, start, range_end]: [&'a [u8]; 3],
         bytes_max: usize,
-        large_bytes: u64,
+        is_large: impl Fn(&FileBounds, u64, u64) -> bool,
     ) -> Result<Option<Self>> {
         let (mut layers, mut end) = (Vec::new(), range_end.to_vec());
         for bounds in files.iter().filter(|file| *file.last >= *start) {
@@ -127,9 +129,16 @@ impl<'a, R: Read + Seek> Cut<'a, R> {
                 block.last < end
             })?;
             let stored_bytes = file.offset_of(range_end)?.saturating_sub(file.offset_of(range_start)?);
-            let is_large = file.share(layout::KEY_BYTES, stored_bytes) + file.share(layout::VALUE_BYTES, stored_bytes)
-                >= large_bytes;
-            layers.push(Layer { dictionary: file.named_block(layout::DICTIONARY)?, file, blocks, is_large });
+            let decoded_bytes =
+                file.share(layout::KEY_BYTES, stored_bytes) + file.share(layout::VALUE_BYTES, stored_bytes);
+            let is_large = is_large(bounds, stored_bytes, decoded_bytes);
+            layers.push(Layer {
+                dictionary: file.named_block(layout::DICTIONARY)?,
+                file,
+                blocks,
+                is_large,
+                stored_bytes,
+            });
             end = end_after(&layers, bytes_max as u64).into_iter().fold(end, Ord::min);
         }
         let deletes =
@@ -176,7 +185,7 @@ impl<'a, R: Read + Seek> Cut<'a, R> {
         })
     }
 
-    /// `None` if no entry of the layer is left.
+    /// An extent without blocks keeps the new replica's file open, and has the filters of the gap. `None` if the file has not begun.
     fn extent(&self, layer: &Layer<R>) -> Result<Option<Vec<u8>>> {
         let (rows, mut decoder) = (&self.rows, Decoder::new(&layer.dictionary));
         let mut extent = self.head(layer)?;
@@ -200,7 +209,7 @@ impl<'a, R: Read + Seek> Cut<'a, R> {
             }
             Ok(())
         })?;
-        Ok((extent.len() > head_bytes).then_some(extent))
+        Ok((extent.len() > head_bytes || *layer.file.bounds.first < *rows.start).then_some(extent))
     }
 
     fn head(&self, layer: &Layer<R>) -> Result<Vec<u8>> {
@@ -209,7 +218,10 @@ impl<'a, R: Read + Seek> Cut<'a, R> {
         let filters = file.filters(start, end)?;
         let read = |filter: &Indexed| {
             let is_repeated = self.range_start.max(&filter.first) < *start;
-            if is_repeated && filter.handle.size_bytes > REPEATED_FILTER_BYTES_MAX {
+            // A small store has one filter for a whole file. A copy for each of the file's ranges could be larger than the rows.
+            let is_wasteful =
+                filter.handle.size_bytes > layer.stored_bytes / 8 && layer.stored_bytes < file.data_bytes() / 2;
+            if (is_repeated || is_wasteful) && filter.handle.size_bytes > REPEATED_FILTER_BYTES_MAX {
                 Ok(Vec::new())
             } else {
                 file.block(filter.handle)

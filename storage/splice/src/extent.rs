@@ -27,7 +27,7 @@ pub(crate) struct Filter<'a> {
     pub offset: u64,
     /// `None` if the filter reaches beyond the prefix.
     pub last: Option<&'a [u8]>,
-    /// It is empty if the previous extent should have had the filter.
+    /// It is empty if the previous extent should have had the filter, or if the filter is not worth its size.
     pub bits: &'a [u8],
 }
 
@@ -68,13 +68,19 @@ impl<'a> Extent<'a> {
             extent.blocks.push((take_bytes(rest)?, take_bytes(rest)?));
         }
         let ascends = extent.blocks.is_sorted_by(|a, b| a.0 < b.0);
-        (ascends && !extent.blocks.is_empty() && !extent.filters.is_empty()).then_some(extent)
+        (ascends && (extent.is_empty() || !extent.filters.is_empty())).then_some(extent)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.blocks.is_empty()
     }
 
     /// The first key, and an upper bound of the last key.
     pub fn bounds(&self, prefix: Prefix) -> Result<(Vec<u8>, Vec<u8>)> {
         let mut first = None;
-        self.visit(&self.blocks[..1], prefix, |key, _| _ = first.get_or_insert_with(|| key.to_vec()))?;
+        self.visit(self.blocks.get(..1).unwrap_or_default(), prefix, |key, _| {
+            _ = first.get_or_insert_with(|| key.to_vec())
+        })?;
         first.zip(self.blocks.last().map(|(last, _)| [&prefix, *last].concat())).ok_or_else(|| malformed("an extent"))
     }
 

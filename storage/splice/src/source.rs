@@ -166,7 +166,11 @@ impl<'a, R: Read + Seek> SourceFile<'a, R> {
     /// The size of the data blocks before a key.
     pub fn offset_of(&self, key: &[u8]) -> Result<u64> {
         let found = self.blocks(key, |_| false)?.pop().map(|block| block.handle.offset);
-        Ok(found.or(self.number(layout::DATA_BYTES)).unwrap_or(0))
+        Ok(found.unwrap_or(self.data_bytes()))
+    }
+
+    pub fn data_bytes(&self) -> u64 {
+        self.number(layout::DATA_BYTES).unwrap_or(0)
     }
 
     /// The filters of the keys `start..end`.

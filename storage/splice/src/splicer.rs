@@ -77,7 +77,7 @@ pub struct Splicer<W> {
 impl<W: Write> Splicer<W> {
     /// Begins a file whose keys have this prefix. `earlier_filter` is from the previous file of the same source file.
     pub fn new(output: W, prefix: Prefix, first: &Extent<'_>, earlier_filter: LastFilter) -> Self {
-        let salt = xxhash_rust::xxh3::xxh3_64(first.blocks[0].1) as u32 | 1;
+        let salt = xxhash_rust::xxh3::xxh3_64(first.blocks.first().map_or(&[], |(_, stored)| stored)) as u32 | 1;
         Splicer {
             blocks: Blocks { output, buffer: Vec::new(), length: 0, salt },
             prefix,

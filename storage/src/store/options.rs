@@ -25,15 +25,16 @@ impl Store {
         self.shared.engine.set_block_options(&blocks);
         self.shared.settling.configure(&tables);
         for (table, options) in &tables {
+            let is_new = self.shared.tables.read().current(table.id) != Some(*table);
             // A table that takes writes already is left to the purge, which also repeats a census that has failed.
             if self.shared.windows.configure(*table, options.window_s.zip(options.grace_s))
-                && self.check_table(*table).is_err()
+                && is_new
+                && self.is_empty(*table)
                 && let Ok(Some(mut census)) = self.shared.windows.begin_census(*table, 0)
             {
                 _ = census.step(&self.shared.windows, 1);
             }
-            if self.check_table(*table).is_err() && self.shared.has_data_in(*table, Token::MIN, Token::MAX) == Ok(false)
-            {
+            if is_new {
                 // A failure costs a scan and a compaction later.
                 _ = self.note_empty(*table, options.blocks);
             }
@@ -41,11 +42,15 @@ impl Store {
         *self.block_options.lock() = tables.into_iter().map(|(table, options)| (table, options.blocks)).collect();
     }
 
-    /// Records that a table has no data from earlier releases or options, before any range is streamed into it.
+    fn is_empty(&self, table: TableRef) -> bool {
+        self.shared.has_data_in(table, Token::MIN, Token::MAX) == Ok(false)
+    }
+
+    /// Records that an empty table has no data from earlier releases or options, before any range is streamed into it.
     fn note_empty(&self, table: TableRef, blocks: BlockOptions) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         self.purger.note_empty(table, &mut batch)?;
-        if !batch.is_empty() {
+        if !batch.is_empty() && self.is_empty(table) {
             batch.put(Space::Meta, key_of(table.id), blocks.to_bytes());
             self.shared.engine.write(batch, Durability::NoSync)?;
         }

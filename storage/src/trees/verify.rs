@@ -74,7 +74,10 @@ impl MerkleTrees<'_> {
 
     /// Whether a leaf was written between its hashing and the snapshot.
     fn was_written(&self, snapshot: &dyn Snapshot, table: TableRef, leaf: &Interval) -> Result<bool, StoreError> {
-        let Some(journal) = self.journal(table) else { return is_dirty(snapshot, table, leaf) };
+        let Some(journal) = self.journal(table) else {
+            // A snapshot also sees files that are ingested later.
+            return Ok(is_dirty(snapshot, table, leaf)? || is_dirty(&*self.shared.engine.snapshot()?, table, leaf)?);
+        };
         journal.invalidate_leaves()?;
         Ok(!leaf_at(&*self.shared.engine.snapshot()?, table, &leaf.start)?.1.is_hashed)
     }

@@ -13,6 +13,8 @@ use crate::engine::{EngineError, Space, StagedFile};
 
 /// A file's part of a range is copied in blocks from this size on, in bytes without compression. Each such part makes a file on the new replica.
 const LARGE_BYTES: u64 = 1 << 20;
+/// That part must also be this fraction of what all files have between its first and its last key.
+const LARGE_SHARE: u64 = 32;
 /// Number of bytes between two syncs of a new file. A sync of the commit log may wait behind them.
 const SYNCED_BYTES: u64 = 2 << 20;
 /// A cursor takes so many steps towards a key before it seeks.
@@ -33,7 +35,7 @@ impl RowFiles for RocksEngine {
         self.stop_on(self.db.flush_cf(self.family(Space::Rows)?))
     }
 
-    fn cut(&self, keys @ [_, start, end]: [&[u8]; 3], bytes_max: usize) -> Result<Option<Finished>, EngineError> {
+    fn cut(&self, keys @ [first, start, end]: [&[u8]; 3], bytes_max: usize) -> Result<Option<Finished>, EngineError> {
         // The memtables come first, so that a flush cannot hide a row. The cursor also keeps its files on the disk.
         let mut recent = self.rows_in(ReadTier::Memtable, start, end)?;
         let (files, mut present) = (self.row_file_bounds(), self.rows_in(ReadTier::All, start, end)?);
@@ -42,7 +44,12 @@ impl RowFiles for RocksEngine {
         }
         let open =
             |file: &FileBounds| DecryptedFile::open(&self.path.join(format!("{:06}.sst", file.number)), &self.keys);
-        let cut = Cut::begin(files.as_deref().map_err(Clone::clone)?, open, keys, bytes_max, LARGE_BYTES);
+        let is_large = |file: &FileBounds, stored_bytes: u64, decoded_bytes: u64| {
+            decoded_bytes >= LARGE_BYTES
+                && stored_bytes
+                    >= self.file_bytes_in(Space::Rows, first.max(&file.first), end.min(&file.last)) / LARGE_SHARE
+        };
+        let cut = Cut::begin(files.as_deref().map_err(Clone::clone)?, open, keys, bytes_max, is_large);
         let Some(mut cut) = readable(cut).flatten() else { return Ok(None) };
         recent.seek_to_first();
         while recent.item().is_some_and(|(key, value)| cut.add_row(key, value)) {

@@ -131,9 +131,13 @@ impl Progress {
 
     pub fn add_unindexed(&mut self, ranges: &[KeyRange]) {
         let mut all = merged([&self.unindexed, ranges].concat());
-        if all.len() > UNINDEXED_MAX {
-            all[0].1 = all[all.len() - 1].1.clone();
-            all.truncate(1);
+        // The table and the token.
+        let place = |key: &[u8]| u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)));
+        // A joined gap is indexed again, so the narrowest gaps go first.
+        while all.len() > UNINDEXED_MAX
+            && let Some(at) = (1..all.len()).min_by_key(|at| place(&all[*at].0).saturating_sub(place(&all[at - 1].1)))
+        {
+            all[at - 1].1 = all.remove(at).1;
         }
         self.unindexed = all;
     }
@@ -192,4 +196,20 @@ pub(super) fn merged(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
         overlaps
     });
     ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_unindexed_ranges_leave_a_wide_gap_indexed() {
+        let (table, key) =
+            (TableRef { id: crate::model::TableId(1), incarnation: 0 }, |at: u128| at.to_be_bytes().to_vec());
+        let mut progress = Progress { unindexed: Vec::new(), ..Progress::unbuilt(table) };
+        let ranges = Vec::from_iter((0..300).chain(9_000..9_300).map(|at| (key(2 * at), key(2 * at + 1))));
+        progress.add_unindexed(&ranges);
+        assert!(progress.unindexed.len() == UNINDEXED_MAX && progress.covers(&key(600), &key(18_000), 0));
+        assert!(ranges.iter().all(|(start, end)| !progress.covers(start, end, 0)));
+    }
 }

@@ -90,6 +90,13 @@ impl IncomingRange {
         let (mut earlier, mut stored_bytes) = (std::mem::take(&mut self.open), 0);
         for encoded in extents {
             let extent = Extent::decode(&encoded).map_err(file_error)?;
+            if extent.is_empty() {
+                if let Some(mut open) = earlier.remove(&extent.file) {
+                    open.splicer.add(&extent).map_err(file_error)?;
+                    self.open.insert(extent.file, open);
+                }
+                continue;
+            }
             let (home, files) = home.zip(store.shared.engine.row_files()).unzip();
             let keys = self.checked_keys(&extent, home.unwrap_or(table))?;
             if let Some((home, files)) = home.zip(files) {

@@ -37,10 +37,7 @@ impl Replica {
         let directory = tempfile::tempdir().unwrap();
         let start =
             || open(Arc::new(RocksEngine::open_encrypted(directory.path(), &settings, &keys).unwrap()), options);
-        let first = start();
-        purge(&first, START_S);
-        first.flush().unwrap();
-        drop(first);
+        start().flush().unwrap();
         Replica { store: start(), directory }
     }
 
@@ -291,4 +288,33 @@ fn damage_on_the_disk_or_on_the_way_is_an_error() {
             .to_string_lossy()
             .starts_with("ingest-"))
     );
+}
+
+#[test]
+fn a_file_with_gaps_stays_one_file() {
+    let mut plain = options(None);
+    plain.blocks.is_uncompressed = true;
+    let [source, target] = [compacted(plain, 2), Replica::new(plain, 0)];
+    write(&source.store, 0..30, START_S + 10);
+    let (mut at, mut incoming) = (StreamPosition::default(), IncomingRange::new(TABLE, RANGE));
+    while !at.is_end() {
+        let block = source.store.range_transfers().copy_block(TABLE, RANGE, &at, 10_000).unwrap();
+        incoming.add(target.store.range_transfers(), &block).unwrap();
+        at = block.next;
+    }
+    let staged = incoming.stage(target.store.range_transfers()).unwrap();
+    assert_eq!(staged.file_count(), 2);
+    target.store.range_transfers().ingest_stream(vec![staged], &[]).unwrap();
+    assert_same(&target.store, &oracle(&source.store, RANGE));
+}
+
+#[test]
+fn the_ranges_of_one_file_do_not_multiply_its_filter() {
+    let [source, target] = [(); 2].map(|()| Replica::new(options(None), 0));
+    write(&source.store, 0..120, START_S);
+    (0..4).for_each(|part| assert!(target.copy(&source.store, (Token(30 * part - 1), Token(30 * part + 29))) > 0.9));
+    assert!(
+        target.store.reclaimer().table_file_bytes(TABLE) < source.store.reclaimer().table_file_bytes(TABLE) * 5 / 4
+    );
+    assert_same(&target.store, &source.store);
 }

@@ -110,6 +110,8 @@ pub struct ModelClient {
     began_us: i64,
     /// Number of final reads so far, two per partition: forwards and backwards.
     closing: Option<usize>,
+    /// The final read that has begun last.
+    attempted: Option<usize>,
     /// No batches, and timestamps that always rise.
     is_plain: bool,
 }
@@ -131,6 +133,7 @@ impl ModelClient {
             paging_state: None,
             began_us: 0,
             closing: None,
+            attempted: None,
             is_plain: false,
         };
         client.partitions = (0..PARTITIONS).map(|_| client.fresh(random)).collect();
@@ -200,7 +203,10 @@ impl ModelClient {
             let partition = self.partitions.get(closing / 2)?;
             let level = level_at(partition)?;
             let is_backwards = closing % 2 == 1;
-            let page_size = is_backwards.then_some(3);
+            // With a few rows in each answer, one page of a large partition can need more round trips than fit into the timeout.
+            let is_repeated = self.attempted.replace(closing) == Some(closing);
+            let page_size =
+                (is_backwards || is_repeated && !are_usual(&[Limit::AnswerBytes, Limit::AnswerRows])).then_some(3);
             let read = Read::all(partition.model.table, partition.number, is_backwards, page_size);
             let dated_s = partition.is_dated.then_some(now_us.div_euclid(1_000_000));
             let partition = closing / 2;

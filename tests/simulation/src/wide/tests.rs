@@ -276,3 +276,22 @@ fn an_assignment_keeps_what_is_written_to_the_collection_at_the_same_time() {
     }
     assert_eq!(content(&effects, |_| true).set, [2, 3]);
 }
+
+#[test]
+fn a_failed_final_read_is_repeated_in_pages_only_if_answers_are_small() {
+    use starling_assembly::client::ClientRequest;
+    use starling_planted::{Limit, shrink_limits};
+
+    for (small, repeated) in [(&[(Limit::AnswerBytes, 1)][..], Some(3)), (&[], None)] {
+        shrink_limits(small);
+        let random = &mut crate::random::Random::new(1);
+        let shape = crate::shape::Shape::drawn(random, true);
+        let mut client = super::ModelClient::new(0, &shape, super::ClockError::Unknown, random);
+        for expected in [None, repeated] {
+            let Some(ClientRequest::Query { parameters, .. }) = client.next_final_request(0, false) else {
+                panic!("no read")
+            };
+            assert_eq!((parameters.page_size, client.answered(0, None)), (expected, Ok(false)));
+        }
+    }
+}

@@ -23,7 +23,7 @@ const GATHERING_US: u64 = 20_000_000;
 /// Staged data waits until there are so many files, or for so many microseconds. Each ingestion holds up writes, and may flush a memtable.
 const INGESTED_FILES: usize = 12;
 const STAGED_US: u64 = 5_000_000;
-/// No block is requested while so many files wait for compactions, or while so many ranges are staged.
+/// Full copies pause while so many files wait for compactions, or while so many ranges are staged.
 const STAGED_MAX: usize = 64;
 
 /// The data of a range up to a checkpoint.
@@ -59,9 +59,13 @@ impl IngestBuffer {
         self.staged.iter().map(|(_, staged)| staged.data.file_count()).sum()
     }
 
+    pub fn is_crowded(&self) -> bool {
+        self.staged_files().max(self.staged.len()) >= STAGED_MAX
+    }
+
     pub fn is_full(&self, block_bytes: usize) -> bool {
         let memory_bytes: usize = self.staged.iter().map(|(_, staged)| staged.size_bytes).sum();
-        self.staged_files().max(self.staged.len()) >= STAGED_MAX || memory_bytes > MEMORY_BLOCKS_MAX / 4 * block_bytes
+        memory_bytes > MEMORY_BLOCKS_MAX / 4 * block_bytes
     }
 
     fn stage(&mut self, tick: &Tick, range: TransferredRange, goes_on: bool) -> Result<(), StoreError> {
@@ -154,8 +158,10 @@ impl RangeReceiver {
     /// Ingests some of the buffer if it is due, and stores the checkpoints. Returns whether it has done anything.
     pub(super) fn ingest_some(&mut self, tick: &Tick) -> Result<bool, StoreError> {
         let (store, buffer) = (&tick.context.store, &mut self.buffer);
-        let (is_full, is_idle) =
-            (buffer.is_full(tick.context.config.stream_part_bytes), self.requests.by_number.is_empty());
+        let (is_full, is_idle) = (
+            buffer.is_crowded() || buffer.is_full(tick.context.config.stream_part_bytes),
+            self.requests.by_number.is_empty(),
+        );
         // No further block is coming, because the sources are unavailable.
         while let Some(range) = buffer.gathered.keys().next().filter(|_| is_idle && !is_full) {
             buffer.stage(tick, *range, false)?;

@@ -312,7 +312,7 @@ impl RangeReceiver {
             is_due && !self.requests.has(range) && !(transfer.is_joint && self.lacks_paxos_state(range))
         };
         self.queued(&self.queue.changes)
-            .chain(self.queued(&self.queue.copies))
+            .chain((!self.buffer.is_crowded()).then(|| self.queued(&self.queue.copies)).into_iter().flatten())
             .filter(is_ready)
             .map(|(range, _)| *range)
     }
