@@ -219,8 +219,7 @@ impl RocksEngine {
         unsynced.set_sync(false);
         let (path, reads) = (path.to_owned(), ReadOptions::default());
         let (settings, ingested, failure) = (*settings, AtomicU64::new(0), OnceLock::new());
-        let keys = keys.clone();
-        Ok(RocksEngine {
+        let engine = RocksEngine {
             separation: Separation::load(&db)?,
             db,
             path,
@@ -230,7 +229,7 @@ impl RocksEngine {
             cached_reads: read_options(ReadTier::BlockCache),
             options,
             settings,
-            keys,
+            keys: keys.clone(),
             old_files,
             cache,
             background,
@@ -241,7 +240,10 @@ impl RocksEngine {
             table_rules,
             level_halvings: 0.into(),
             failure,
-        })
+        };
+        // The last run may have left ingested files.
+        drop(engine.expect_files(0));
+        Ok(engine)
     }
 
     /// Reads one value of a store that cannot be opened as a whole, for example because a newer release has added

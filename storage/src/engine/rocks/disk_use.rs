@@ -26,16 +26,37 @@ const LARGE_BATCH_BYTES: usize = 256 << 10;
 /// Obsolete files are deleted at once while less than this is spare, in bytes.
 const TRASH_SPARE_BYTES: u64 = 2 * super::trash::BYTES_MAX;
 /// Number of files in L0 from which RocksDB is about to stall writes.
-pub(super) const NEAR_STALL_FILES: u64 = 16;
+const NEAR_STALL_FILES: u64 = 16;
 /// The same for the backlog of compactions, in bytes.
 pub(super) const NEAR_STALL_BYTES: u64 = 48 << 30;
-/// The limits at which RocksDB slows and stops writes, each with its default and with a value that turns it off.
-const STALL_LIMITS: [(&str, [&str; 2]); 4] = [
-    ("level0_slowdown_writes_trigger", ["20", "1000000"]),
-    ("level0_stop_writes_trigger", ["36", "1000000"]),
-    ("soft_pending_compaction_bytes_limit", ["64G", "0"]),
-    ("hard_pending_compaction_bytes_limit", ["256G", "0"]),
-];
+/// Number of ingested files that L0 may have besides. They seldom overlap each other, so a lookup skips nearly all of them.
+pub(super) const INGESTED_FILES_MAX: u64 = 96;
+
+/// When RocksDB slows and stops writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stalls {
+    Usual,
+    /// Later, because L0 has ingested files.
+    Postponed,
+    Never,
+}
+
+impl Stalls {
+    fn options(self) -> [(&'static str, String); 4] {
+        let (extra_files, gib) = match self {
+            Stalls::Usual => (0, 1 << 30),
+            Stalls::Postponed => (INGESTED_FILES_MAX, 1 << 30),
+            Stalls::Never => (1_000_000, 0),
+        };
+        let limits = [
+            ("level0_slowdown_writes_trigger", 20 + extra_files),
+            ("level0_stop_writes_trigger", 36 + extra_files),
+            ("soft_pending_compaction_bytes_limit", 64 * gib),
+            ("hard_pending_compaction_bytes_limit", 256 * gib),
+        ];
+        limits.map(|(name, limit)| (name, limit.to_string()))
+    }
+}
 
 /// The state of a store's use of its disk.
 pub(super) struct DiskUse {
@@ -47,7 +68,7 @@ pub(super) struct DiskUse {
     /// Number of operations that failed for lack of space since RocksDB last accepted a write.
     full_errors: AtomicU64,
     /// `None` after a change that has failed, and may have taken effect in part.
-    are_stalls_lifted: Mutex<Option<bool>>,
+    stalls: Mutex<Option<Stalls>>,
 }
 
 /// A compaction may start if all sorted files, a copy of its inputs and `kept_bytes` fit into `capacity_bytes`.
@@ -66,7 +87,7 @@ impl DiskUse {
             spare_bytes: AtomicU64::new(u64::MAX),
             room_bytes: AtomicU64::new(u64::MAX),
             full_errors: AtomicU64::new(0),
-            are_stalls_lifted: Mutex::new(Some(false)),
+            stalls: Mutex::new(Some(Stalls::Usual)),
         }
     }
 
@@ -213,19 +234,44 @@ impl RocksEngine {
     /// A write stall waits for a compaction. Without room for that compaction it would block the deletions that make
     /// room, so stalls are lifted while space is short.
     fn lift_stalls(&self, is_short: bool) {
-        let mut are_lifted = self.background.disk.are_stalls_lifted.lock();
-        let is_near_stall = || {
-            self.values_of(&properties::num_files_at_level(0)).any(|files| files >= NEAR_STALL_FILES)
-                || self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES) >= NEAR_STALL_BYTES
-        };
-        let should_lift = is_short && is_near_stall();
-        if are_lifted.replace(should_lift) == Some(should_lift) {
+        // An ingestion is running, and the next call comes soon.
+        let Some(mut stalls) = self.background.disk.stalls.try_lock() else { return };
+        let has_many_files = || self.most_flushed_files() >= NEAR_STALL_FILES;
+        if is_short
+            && (has_many_files() || self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES) >= NEAR_STALL_BYTES)
+        {
+            self.set_stalls(&mut stalls, Stalls::Never);
+        } else if *stalls != Some(Stalls::Usual) {
+            self.set_stalls(&mut stalls, if has_many_files() { Stalls::Postponed } else { Stalls::Usual });
+        }
+    }
+
+    /// Keeps so many further files in L0 from stalling writes. Hold the result until they are ingested.
+    pub(super) fn expect_files(&self, count: usize) -> impl Sized {
+        let mut stalls = self.background.disk.stalls.lock();
+        if *stalls != Some(Stalls::Never) && self.most_flushed_files() + count as u64 >= NEAR_STALL_FILES {
+            self.set_stalls(&mut stalls, Stalls::Postponed);
+        }
+        stalls
+    }
+
+    /// The number of files in the fullest L0.
+    pub(super) fn most_flushed_files(&self) -> u64 {
+        self.values_of(&properties::num_files_at_level(0)).max().unwrap_or(0)
+    }
+
+    fn set_stalls(&self, stalls: &mut Option<Stalls>, wanted: Stalls) {
+        if stalls.replace(wanted) == Some(wanted) {
             return;
         }
-        let options = STALL_LIMITS.map(|(name, values)| (name, values[usize::from(should_lift)]));
+        let options = wanted.options();
         for family in self.families() {
-            if self.db.set_options_cf(&family, &options).is_err() {
-                *are_lifted = None;
+            if self
+                .db
+                .set_options_cf(&family, &options.each_ref().map(|(name, limit)| (*name, limit.as_str())))
+                .is_err()
+            {
+                *stalls = None;
             }
         }
     }

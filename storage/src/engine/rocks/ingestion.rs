@@ -56,6 +56,7 @@ impl RocksEngine {
     pub(super) fn ingest_files(&self, files: &[StagedFile]) -> Result<(), EngineError> {
         self.check()?;
         self.pace_background(files.len() * INGESTED_BYTES_MIN);
+        let _stalls = self.expect_files(files.len());
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
         // Otherwise any open snapshot gives the files a sequence number, and RocksDB rewrites the last level's files to remove it.
@@ -98,5 +99,41 @@ impl RocksEngine {
         }
         self.stop_on(writer.finish())?;
         Ok(staged)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::engine::rocks::RocksSettings;
+    use crate::engine::row_files::RowFiles;
+    use crate::engine::{DiskLimit, Engine, Volume};
+
+    #[test]
+    fn ingested_files_stall_no_write_and_are_limited() {
+        let directory = tempfile::tempdir().unwrap();
+        // Without free space, no compaction starts.
+        let volume = Some(Volume { size_bytes: 1 << 40, free_bytes: 2 });
+        let open =
+            || RocksEngine::open_on(volume, directory.path(), &RocksSettings::default(), &Default::default()).unwrap();
+        let is_stalled = |engine: &RocksEngine| {
+            engine.shared(properties::IS_WRITE_STOPPED) + engine.shared(properties::ACTUAL_DELAYED_WRITE_RATE) > 0
+        };
+        let engine = open();
+        for _ in 0..10 {
+            let file = |_| engine.write_file(Space::Rows, &[("key".into(), "value".into())], usize::MAX).unwrap();
+            engine.ingest((0..engine.room()).map(file).collect()).unwrap();
+        }
+        assert_eq!((engine.most_flushed_files(), is_stalled(&engine)), (96, false));
+        drop(engine);
+        let engine = open();
+        assert!(!is_stalled(&engine));
+        engine.limit_disk_use(
+            DiskLimit { free_bytes: 1 << 40, spare_bytes: 1 << 40, kept_bytes: 0 },
+            &engine.disk_needs(),
+        );
+        engine.compact().unwrap();
+        assert!(engine.room() > 0);
     }
 }

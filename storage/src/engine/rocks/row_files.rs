@@ -6,7 +6,7 @@ use rocksdb::{DBRawIterator, ReadTier, properties};
 use starling_encryption::{DecryptedFile, EncryptedFile};
 use starling_splice::{Cut, FileBounds, Finished};
 
-use super::disk_use::{NEAR_STALL_BYTES, NEAR_STALL_FILES};
+use super::disk_use::{INGESTED_FILES_MAX, NEAR_STALL_BYTES};
 use super::{RocksEngine, engine_error, read_options};
 use crate::engine::row_files::{RowFiles, file_error};
 use crate::engine::{EngineError, Space, StagedFile};
@@ -17,6 +17,8 @@ const LARGE_BYTES: u64 = 1 << 20;
 const LARGE_SHARE: u64 = 32;
 /// Number of bytes between two syncs of a new file. A sync of the commit log may wait behind them.
 const SYNCED_BYTES: u64 = 2 << 20;
+/// Writes wait while files are ingested.
+const FILES_AT_ONCE: u64 = 14;
 /// A cursor takes so many steps towards a key before it seeks.
 const STEPS_MAX: usize = 8;
 
@@ -86,14 +88,9 @@ impl RowFiles for RocksEngine {
 
     /// A file that overlaps recent writes lands in level 0.
     fn room(&self) -> usize {
-        let number = |space, property: &properties::PropName| {
-            self.db.property_int_value_cf(self.family(space).ok()?, property).ok()?
-        };
-        let flushed =
-            [Space::Rows, Space::Headers].map(|space| number(space, &properties::num_files_at_level(0)).unwrap_or(0));
         let is_behind = self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES) >= NEAR_STALL_BYTES / 2;
-        // The ingestion also flushes a memtable.
-        let room = if is_behind { 0 } else { NEAR_STALL_FILES.saturating_sub(flushed[0].max(flushed[1]) + 2) };
+        let room =
+            if is_behind { 0 } else { INGESTED_FILES_MAX.saturating_sub(self.most_flushed_files()).min(FILES_AT_ONCE) };
         if room == 0 {
             self.background.hurry();
         }
