@@ -28,7 +28,8 @@ fn repair_replaces_a_discarded_block_of_columns() {
             .ok()
     };
     let whole = read(&client).filter(|rows| rows.len() == 8_000).unwrap();
-    ["repair", "flush"].into_iter().for_each(|command| _ = admin_ok(node, &[command]));
+    // RocksDB may rewrite a flushed file after the restart, and a compaction that meets the damage stops the node.
+    ["repair", "compact"].into_iter().for_each(|command| _ = admin_ok(node, &[command]));
     cluster.node(1).stop();
     let files = fs::read_dir(&cluster.node(1).data_dir).unwrap().map(|entry| entry.unwrap().path());
     let sorted = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
