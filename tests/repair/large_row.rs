@@ -1,5 +1,6 @@
 //! A row that has grown beyond 64 MiB, the size of the largest message before format version 6.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::Ipv4Addr;
 
 use starling_driver::{ConsistencyLevel, QueryOptions, Session, SessionOptions, Value};
@@ -11,13 +12,20 @@ use crate::log::client::Client;
 const ELEMENT_BYTES: usize = 8 << 20;
 const ELEMENTS: i32 = 9;
 
+/// Streaming cannot compress it, because LZ4 looks back only 64 KiB.
+fn element(number: i32) -> String {
+    let (period, hasher) = (128 << 10, BuildHasherDefault::<DefaultHasher>::default());
+    String::from_iter((0..period).map(|at| char::from(hasher.hash_one((number, at)) as u8 % 128)))
+        .repeat(ELEMENT_BYTES / period)
+}
+
 fn grow_row(address: Ipv4Addr) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let session = Session::connect(vec![address.to_string()], SessionOptions::default()).await.unwrap();
         let append = session.prepare("UPDATE sync.large SET m[?] = ? WHERE k = 1").await.unwrap();
         for number in 0..ELEMENTS {
-            let values = [Value::Int(number), Value::Text(number.to_string().repeat(ELEMENT_BYTES))];
+            let values = [Value::Int(number), Value::Text(element(number))];
             session
                 .execute(&append, &values, &QueryOptions::default().consistency(ConsistencyLevel::One))
                 .await
@@ -46,5 +54,5 @@ fn a_row_of_72_mib_is_repaired_streamed_and_read() {
         [first, second, third].map(|node| Exposition::of(node).sum("starling_stream_received_bytes_total", &[]));
     assert!(streamed.iter().sum::<f64>() >= row_bytes, "{streamed:?}");
     let last = Client::connect(third).query("SELECT m[8] FROM sync.large WHERE k = 1", ConsistencyLevel::All).unwrap();
-    assert!(last[0][0].as_deref() == Some("8".repeat(ELEMENT_BYTES).as_bytes()));
+    assert!(last[0][0].as_deref() == Some(element(8).as_bytes()));
 }
