@@ -39,7 +39,9 @@ fn a_row_of_72_mib_is_repaired_streamed_and_read() {
     let timeouts = [("STARLING_READ_REQUEST_TIMEOUT", "60s"), ("STARLING_WRITE_REQUEST_TIMEOUT", "60s")];
     let mut replicas = Replicas::new("large-row", &timeouts);
     let [first, second, third] = [0, 1, 2].map(|index| replicas.cluster.address(index));
-    replicas.change(&["CREATE TABLE sync.large (k int PRIMARY KEY, m map<int, text>)"]);
+    replicas.change(&[
+        "CREATE TABLE sync.large (k int PRIMARY KEY, m map<int, text>) WITH compression = {'enabled': false}",
+    ]);
     replicas.without_second(|_| grow_row(first));
     admin_ok(second, &["repair", "sync", "large"]);
     let row_bytes = (ELEMENTS as usize * ELEMENT_BYTES) as f64;
