@@ -28,7 +28,7 @@ pub struct StagedStream {
     pub(super) ranges: Vec<(Token, Token)>,
     /// Each file with its stored keys, in the order of their ingestion.
     pub(super) files: Vec<(StagedFile, Range<Vec<u8>>)>,
-    /// What is too little for a file.
+    /// The rows and headers that are too few for a file.
     pub(super) entries: Vec<(Space, Vec<(Bytes, Bytes)>)>,
     /// The extents whose rows have different homes here.
     pub(super) extents: Vec<Bytes>,

@@ -1,4 +1,4 @@
-//! Tells a new replica which streamed partitions have something to purge, so that it need not scan the others.
+//! Tells a new replica which streamed partitions have something to purge, so that it need not scan the whole range.
 
 use std::collections::BTreeSet;
 
