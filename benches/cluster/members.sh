@@ -15,33 +15,22 @@ for name in "${cases[@]}"; do
     [[ $name =~ ^(idle|paced|saturated|second)$ ]] || { echo "CASES: $name is none of idle, paced, saturated, second" >&2; exit 2; }
 done
 network=127.0.79
-keys=${KEYS:-14000000}
 # The time limit of a join, and of a load.
 ready_s=900
 # The load begins this long before a join or a decommission, and ends this long after it.
 readonly MARGIN_S=3
-declare folder
+declare folder keys
+declare -a data
 declare -A pids
 # shellcheck source=/dev/null
 source "$(dirname "$0")/../nodes.sh"
+# shellcheck source=/dev/null
+source "$(dirname "$0")/loaded.sh"
 
 # The bytes that have been streamed to these nodes.
 received() { # NUMBER...
     for number in "$@"; do curl --silent --fail "http://$network.$number:9180/metrics"; done |
         awk '/^starling_stream_received_bytes_total/ { bytes += $2 } END { printf "%.0f\n", bytes }'
-}
-
-# The CPU time of all nodes so far, in seconds. A node that has exited counts as a child of this script.
-cpu_s() {
-    local number
-    {
-        awk '{ print $16 + $17 }' "/proc/$$/stat"
-        for number in 1 2 3 4; do awk '{ print $14 + $15 }' "/proc/${pids[$number]:-none}/stat" 2>/dev/null || true; done
-    } | awk -v hz="$(getconf CLK_TCK)" '{ ticks += $1 } END { print ticks / hz }'
-}
-
-admin() { # NUMBER ARGUMENT...
-    "$starling" admin --host "$network.$1" "${@:2}" >/dev/null
 }
 
 # These set $bytes to the amount that was streamed.
@@ -98,23 +87,6 @@ measure() { # NAME FUNCTION [ARGUMENT...]
     python3 "$(dirname "$0")/members_latency.py" "$folder/run.json" "$folder/baseline.json" "$began" "$ended"
 }
 
-load_first() {
-    if [ -d "${LOADED:-}" ]; then
-        cp -r "$LOADED" "$folder/1"
-        return
-    fi
-    STARLING_COMMITLOG_SYNC=periodic start 1
-    if [ -n "${READINGS:-}" ]; then
-        python3 "$(dirname "$0")/../storage/time_series_load.py" "$network.1" "$READINGS"
-    else
-        consistency=one write "loading" "${data[@]}" --warmup 0 --operations "$keys" --in-flight 512
-    fi
-    admin 1 compact
-    stop
-    if [ -n "${LOADED:-}" ]; then cp -r "$folder/1" "$LOADED"; fi
-}
-
-data=(--keys "$keys" --value-bytes "${VALUE_BYTES:-200}")
 if [ -n "${FRESH:-}" ]; then
     fresh 3
     write "loading" "${data[@]}" --warmup 0 --operations "$keys"

@@ -16,6 +16,8 @@ from collections import deque
 
 PORT = 7000
 BUFFER_BYTES = 4 << 20
+# Such a link has no jumbo frames. A longer packet is cut, and its receiver drops it.
+PACKET_BYTES_MAX = 1472
 Address = tuple[str, int]
 
 
@@ -38,7 +40,7 @@ def relay(network: str, nodes: int, local_nodes: int, delay_s: float, loss: floa
             receiver, due = receivers[readable], time.monotonic() + delay_s
             for _ in range(64):
                 try:
-                    packet, source = readable.recvfrom(2048, socket.MSG_DONTWAIT)
+                    packet, source = readable.recvfrom(PACKET_BYTES_MAX, socket.MSG_DONTWAIT)
                 except BlockingIOError:
                     break
                 sender = senders[source]

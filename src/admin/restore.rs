@@ -9,6 +9,7 @@ use clap::Args;
 use serde_json::Value;
 
 use super::text::{counted, size};
+use super::transfers::duration;
 use super::{Endpoint, escaped, operations, plain};
 
 #[derive(Args)]
@@ -121,14 +122,36 @@ fn follow(node: &Endpoint, begun: &Value) -> Result<Value> {
         }
         was_retrying = progress["retrying"].is_string();
         if is_terminal {
-            let (done, all, now) = (&progress["tables_done"], &progress["tables"], plain(&progress["table"]));
-            match all.as_u64() {
-                Some(0) => print!("{} verified", size(&progress["checked_bytes"])),
-                _ => print!("{done} of {all} tables, {}: {now}", size(&progress["bytes"])),
-            }
+            print!("{}", status_line(progress));
         }
         Ok(std::io::stdout().flush()?)
     });
     clear_line()?;
     ended
+}
+
+fn status_line(progress: &Value) -> String {
+    let Some(name) = progress["stage"]["name"].as_str() else {
+        return match progress["tables"].as_u64() {
+            Some(all @ 1..) => format!(
+                "{} of {all} tables, {}: {}",
+                progress["tables_done"],
+                size(&progress["bytes"]),
+                plain(&progress["table"])
+            ),
+            _ => format!("{} verified", size(&progress["checked_bytes"])),
+        };
+    };
+    let stage = &progress["stage"];
+    let outlook = stage["seconds_left"]
+        .as_u64()
+        .map(|left| format!(", {}/s, about {} left", size(&stage["bytes_per_second"]), duration(left)));
+    format!("{name}: {}%{}", stage["percent_done"], outlook.unwrap_or_default())
+}
+
+#[test]
+fn the_status_line_has_the_rate_and_the_time_left() {
+    let stage =
+        serde_json::json!({ "name": "restoring", "percent_done": 25, "bytes_per_second": 3_072, "seconds_left": 100 });
+    assert_eq!(status_line(&serde_json::json!({ "stage": stage })), "restoring: 25%, 3.0 KiB/s, about 2 min left");
 }

@@ -44,7 +44,7 @@ pub fn outlook(cluster: &Value) -> Option<String> {
     Some(format!("{rate}/s, {bound} {left} left"))
 }
 
-fn duration(seconds: u64) -> String {
+pub(super) fn duration(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds} s"),
         60..3_600 => format!("{} min", seconds.div_ceil(60)),

@@ -3,6 +3,7 @@
 mod advice;
 mod automatic;
 mod damage;
+mod parallel;
 mod released;
 mod restores;
 mod uploads;

@@ -13,7 +13,7 @@ use crate::harness::balancer::Balancer;
 use crate::harness::{Cluster, admin_ok, admin_refused, http_get, wait_until};
 use crate::log::client::Client;
 
-fn get(address: Ipv4Addr, path: &str) -> serde_json::Value {
+pub fn get(address: Ipv4Addr, path: &str) -> serde_json::Value {
     serde_json::from_str(&http_get(address, path).unwrap().1).unwrap()
 }
 
@@ -61,7 +61,9 @@ fn a_keyspace_without_tables_is_restored_with_its_types() {
 
 #[test]
 fn a_row_larger_than_a_mutation_is_restored_and_a_failed_table_does_not_stop_the_others() {
-    let mut cluster = Cluster::of("restore-large-row", 1);
+    // Until a cluster is fully upgraded, a restore sends writes.
+    let mut cluster = Cluster::new("restore-large-row");
+    add_nodes(&mut cluster, 1, &[("STARLING_FORMAT_VERSION_MAX", "7")]);
     let address = cluster.address(0);
     create(address, "ks", 1);
     insert(address, "ks.t", 0..10);
@@ -99,37 +101,42 @@ fn a_row_larger_than_a_mutation_is_restored_and_a_failed_table_does_not_stop_the
     assert!(read("small") == read("ks"));
 
     cluster.node(0).remove_environment("STARLING_MAX_MUTATION_SIZE");
+    cluster.node(0).remove_environment("STARLING_FORMAT_VERSION_MAX");
     cluster.node(0).kill_and_restart();
     assert!(admin_ok(address, &restore).contains("Restored 3 tables, 12 partitions"));
     assert_eq!(keys(address, "small.a").len(), 1);
+    wait_until("the row is ingested", || {
+        run(address, ["DROP KEYSPACE copy"]);
+        !admin_ok(address, &["restore", "nightly", "--into", "copy"]).contains("by writes")
+    });
+    assert!(read("copy") == read("ks"));
 }
 
 #[test]
 fn an_interrupted_restore_is_resumed_through_any_node() {
-    let mut cluster = Cluster::of("restore-resumed", 2);
-    let (all, location) = ([0, 1].map(|index| cluster.address(index)), cluster.folder().join("location"));
-    create(all[0], "ks", 2);
+    let (mut cluster, store) = with_store("restore-resumed", 1, &[]);
+    let all = [0, 1].map(|index| cluster.address(index));
+    create(all[0], "ks", 1);
     insert_large(all[0], "ks.t", 0..200);
-    admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", text(&location)]);
-    let backup = location.join("nightly");
-    let restore = ["restore", text(&backup), "--into", "copy"];
-    // A restore that is too fast to be interrupted is tried again.
-    wait_until("a restore is interrupted", || {
-        run(all[0], ["DROP KEYSPACE IF EXISTS copy"]);
-        let earlier = get(all[0], "/v1/restore")["operation"].clone();
-        let command = start_admin(&cluster, all[0], &restore);
-        wait_until("some rows are restored", || {
-            let progress = get(all[0], "/v1/restore");
-            progress["operation"] != earlier && progress["partitions"].as_u64() > Some(30)
-        });
-        cluster.node(1).pause();
-        let is_interrupted = get(all[0], "/v1/restore")["partitions"].as_u64() < Some(200);
-        if is_interrupted {
-            cluster.node(0).kill();
-        }
-        cluster.node(1).resume();
-        is_interrupted || !command.end().success
-    });
+    admin_ok(all[0], &["compact"]);
+    admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
+    run(all[0], ["DROP KEYSPACE ks"]);
+    add_nodes(
+        &mut cluster,
+        1,
+        &Vec::from_iter(store.environment().iter().map(|(name, value)| (*name, value.as_str()))),
+    );
+    let restore = ["restore", "s3://bucket/backup/nightly", "--into", "copy"];
+    // The survey reads 20 MB, and so does the merge.
+    store.objects().outage_after_bytes = Some(35_000_000);
+    let command = start_admin(&cluster, all[0], &restore);
+    wait_until("the outage has begun", || store.objects().unanswered > 0);
+    wait_until("some rows are restored", || get(all[0], "/v1/restore")["partitions"].as_u64() > Some(0));
+    // The progress is recorded every two seconds.
+    std::thread::sleep(std::time::Duration::from_millis(2_200));
+    cluster.node(0).kill();
+    drop(command);
+    store.objects().outage_after_bytes = None;
     cluster.node(0).start();
     wait_until_alive(&all);
     let said = admin_ok(all[1], &restore);

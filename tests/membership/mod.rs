@@ -21,7 +21,7 @@ use crate::harness::{Node, http_get, wait_until};
 use crate::log::client::Client;
 
 /// Creates a keyspace with the table `t`, and writes `rows` rows whose values have `value_bytes` bytes.
-fn fill(address: Ipv4Addr, keyspace: &str, replicas: usize, rows: usize, value_bytes: usize) {
+pub fn fill(address: Ipv4Addr, keyspace: &str, replicas: usize, rows: usize, value_bytes: usize) {
     let mut client = Client::connect(address);
     let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}");
     let schema = [

@@ -219,6 +219,7 @@ pub const LAYERS: &[Layer] = &[
         package: "starling-fuzz",
         may_use: &[
             "starling-columns",
+            "starling-splice",
             "starling-catalog",
             "starling-cluster",
             "starling-cql-lite",

@@ -338,6 +338,12 @@ impl Cluster {
         self.has_duties = has_duties;
     }
 
+    /// This node does not let these snapshots expire before these monotonic times.
+    #[doc(hidden)]
+    pub fn snapshot_leases_ms(&mut self) -> &mut std::collections::BTreeMap<String, u64> {
+        &mut self.upkeep.leases_ms
+    }
+
     /// Takes the actions that have come up since the last call.
     pub fn take_actions(&mut self) -> VecDeque<ClusterAction> {
         self.log.members.take_actions()

@@ -38,6 +38,8 @@ pub(super) struct Upkeep {
     ended_early_at: LogPosition,
     /// Since when other nodes have been down, in monotonic milliseconds.
     down_since_ms: BTreeMap<HostId, u64>,
+    /// The snapshots that restores are reading, each with the monotonic end of its lease.
+    pub leases_ms: BTreeMap<String, u64>,
 }
 
 impl Upkeep {
@@ -48,6 +50,7 @@ impl Upkeep {
             undecided_since_ms: None,
             ended_early_at: LogPosition::ZERO,
             down_since_ms: BTreeMap::new(),
+            leases_ms: BTreeMap::new(),
         }
     }
 
@@ -57,6 +60,7 @@ impl Upkeep {
             return self.end_movements_early(log, proposals, now_ms);
         }
         self.next_look_ms = now_ms + LOOK_EVERY_MS;
+        self.leases_ms.retain(|_, until_ms| now_ms < *until_ms);
         let Some(metadata) = log.members.metadata().cloned() else { return };
         self.note_down(now_ms, &log.members, &metadata);
         log.acceptor.tick(now_ms, &mut log.members);
@@ -176,7 +180,7 @@ impl Upkeep {
         }
         let is_expired =
             |snapshot: &&ClusterSnapshot| snapshot.expires_at_ms().is_some_and(|at_ms| at_ms <= members.wall_ms);
-        let expired = metadata.snapshots.iter().find(is_expired);
+        let expired = metadata.snapshots.iter().filter(|one| !self.leases_ms.contains_key(&one.name)).find(is_expired);
         expired
             .map(|one| ChangeRequest::drop_snapshot(one.name.clone()))
             .or_else(|| due_format_version(members, metadata))

@@ -146,7 +146,12 @@ impl Folding {
 /// give the same paths to its own leaders.
 pub fn combine_shards(partition: &mut Partition) {
     let rows = partition.static_row.iter_mut().chain(partition.rows.iter_mut().map(|(_, row)| row));
-    for column in rows.flat_map(|row| &mut row.columns) {
+    rows.for_each(combine_row_shards);
+}
+
+#[doc(hidden)]
+pub fn combine_row_shards(row: &mut Row) {
+    for column in &mut row.columns {
         let newest_us = column.cells.iter().filter(|cell| value(cell).is_some()).map(|cell| cell.timestamp_us).max();
         if let Some(newest_us) = newest_us {
             column.cells = vec![live(Bytes::from_static(RESTORED), newest_us, sum(&column.cells))];

@@ -116,7 +116,8 @@ impl Links {
         let (server, client) = credentials.quic(greeting.newest_format)?;
         let socket = std::net::UdpSocket::bind(address).with_context(|| format!("listening on UDP {address}"))?;
         enlarge_buffers(&socket);
-        let config = credentials.reset().endpoint(socket.local_addr()?);
+        let mut config = credentials.reset().endpoint(socket.local_addr()?);
+        config.max_udp_payload_size(tls::PACKET_BYTES_MAX)?;
         let endpoint = quinn::Endpoint::new(config, Some(server), socket, Arc::new(runtime::Runtime))?;
         let dialling = Dialling::new(client, credentials);
         Ok(Arc::new(Links {

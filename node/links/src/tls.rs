@@ -209,6 +209,9 @@ pub(super) fn newest_format(connection: &quinn::Connection, own: FormatVersion) 
     if is_newer { own } else { FormatVersion::OLDEST }
 }
 
+/// The largest packet on a path with jumbo frames. quinn passes up to ten packets to the kernel at once, and those must fit into 64 KiB.
+pub(crate) const PACKET_BYTES_MAX: u16 = 6_500;
+
 /// QUIC settings for use within and between datacenters. The defaults are for the Internet, with an initial round-trip
 /// time of 333 ms.
 fn transport() -> Result<quinn::TransportConfig> {
@@ -217,8 +220,11 @@ fn transport() -> Result<quinn::TransportConfig> {
     ack_frequency.max_ack_delay(Some(ACK_DELAY));
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW_BYTES);
+    let mut discovery = quinn::MtuDiscoveryConfig::default();
+    discovery.upper_bound(PACKET_BYTES_MAX);
     let mut transport = quinn::TransportConfig::default();
     transport
+        .mtu_discovery_config(Some(discovery))
         .initial_rtt(Duration::from_millis(5))
         .max_idle_timeout(Some(Duration::from_secs(6).try_into()?))
         .keep_alive_interval(Some(Duration::from_secs(1)))

@@ -14,7 +14,8 @@ pub(crate) fn width(value: u64) -> u32 {
 }
 
 #[inline]
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+#[doc(hidden)]
+pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;
@@ -24,7 +25,7 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 
 /// Accepts only the bytes that [`put_varint`] writes.
 #[inline]
-pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
+pub fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for index in 0..10 {
         let byte = *rest.split_off_first()?;
@@ -37,7 +38,8 @@ pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
 }
 
 #[inline]
-pub(crate) fn take_length(rest: &mut &[u8]) -> Option<usize> {
+#[doc(hidden)]
+pub fn take_length(rest: &mut &[u8]) -> Option<usize> {
     take_varint(rest)?.try_into().ok()
 }
 

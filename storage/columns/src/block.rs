@@ -17,14 +17,17 @@ pub(crate) struct Block<'a> {
     content: &'a [u8],
 }
 
-pub(crate) struct Entry<'a> {
+#[doc(hidden)]
+pub struct Entry<'a> {
     /// The number of bytes that the key shares with the key before it.
     pub shared: usize,
     pub key_suffix: &'a [u8],
     pub value: &'a [u8],
 }
 
-pub(crate) fn take_entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
+#[inline]
+#[doc(hidden)]
+pub fn take_entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
     let (shared, suffix, value) = (take_length(rest)?, take_length(rest)?, take_length(rest)?);
     Some(Entry { shared, key_suffix: rest.split_off(..suffix)?, value: rest.split_off(..value)? })
 }
@@ -93,7 +96,8 @@ impl BlockBuilder {
     }
 }
 
-fn shared_length(a: &[u8], b: &[u8]) -> usize {
+#[doc(hidden)]
+pub fn shared_length(a: &[u8], b: &[u8]) -> usize {
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0).take_while(|(a, b)| a == b).count() * 8;
     words + a[words..].iter().zip(&b[words..]).take_while(|(a, b)| a == b).count()
 }

@@ -14,6 +14,11 @@ mod template;
 mod text;
 
 pub use fields::partition_length;
+#[doc(hidden)]
+pub use {
+    bits::{put_varint, take_length, take_varint},
+    block::{Entry, shared_length, take_entry},
+};
 
 /// The first byte of a block that is stored by column, and of a block that is compressed as a whole.
 const BY_COLUMN: u8 = 1;

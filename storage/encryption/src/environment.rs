@@ -6,12 +6,14 @@ use rocksdb::Env;
 use crate::cipher::FileCipher;
 use crate::header::{FileHeader, HEADER_BYTES, UnknownCipher};
 use crate::keys::Keys;
+use crate::remote_files::Remote;
 
 #[cxx::bridge(namespace = "starling")]
 mod bridge {
     extern "Rust" {
         type Keys;
         type FileCipher;
+        type Remote;
 
         /// Length of the header of encrypted files, in bytes.
         fn header_bytes() -> usize;
@@ -26,6 +28,9 @@ mod bridge {
 
         fn apply(self: &FileCipher, offset_bytes: u64, data: &mut [u8]);
         fn decrypt_log(self: &FileCipher, offset_bytes: u64, data: &mut [u8]);
+
+        fn find(self: &Remote, path: &CxxString, size_bytes: &mut u64) -> bool;
+        fn read(self: &Remote, path: &CxxString, offset_bytes: u64, data: &mut [u8]) -> Result<()>;
     }
 
     unsafe extern "C++" {
@@ -37,6 +42,7 @@ mod bridge {
 
         /// Fails if this RocksDB's environment is not as expected.
         fn new_environment(keys: Box<Keys>) -> Result<*mut RawEnvironment>;
+        fn new_remote_environment(keys: Box<Keys>, remote: Box<Remote>) -> Result<*mut RawEnvironment>;
     }
 }
 
@@ -47,6 +53,14 @@ mod bridge {
 pub fn environment(keys: &Keys) -> Result<Env, String> {
     let environment = bridge::new_environment(Box::new(keys.clone())).map_err(|error| error.to_string())?;
     // SAFETY: `new_environment` returns what `rocksdb_create_default_env` has made, which nobody else has.
+    Ok(unsafe { Env::from_raw(environment.cast()) })
+}
+
+/// Like [`environment`], for a directory whose missing files are read from elsewhere.
+pub fn remote_environment(keys: &Keys, remote: Remote) -> Result<Env, String> {
+    let environment =
+        bridge::new_remote_environment(Box::new(keys.clone()), Box::new(remote)).map_err(|error| error.to_string())?;
+    // SAFETY: as in `environment`.
     Ok(unsafe { Env::from_raw(environment.cast()) })
 }
 

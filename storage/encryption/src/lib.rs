@@ -9,6 +9,7 @@ mod encrypted_file;
 mod environment;
 mod header;
 mod keys;
+mod remote_files;
 
 pub use cipher::FileCipher;
 pub use decrypted_file::{Content, DecryptedFile, content_of, key_of};
@@ -17,3 +18,5 @@ pub use encrypted_file::EncryptedFile;
 pub use environment::environment;
 pub use header::{FileHeader, HEADER_BYTES, UnknownCipher};
 pub use keys::{KeyId, Keys, KeysError};
+#[doc(hidden)]
+pub use {environment::remote_environment, remote_files::Remote};

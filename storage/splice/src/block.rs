@@ -2,6 +2,8 @@
 
 use std::io::Result;
 
+use starling_columns::{Entry, shared_length, take_entry};
+
 use crate::layout::{Handle, put_varint, take_length};
 use crate::{PREFIX_BYTES, malformed};
 
@@ -56,19 +58,13 @@ impl<'a> Block<'a> {
     }
 }
 
-/// The number of shared bytes, the rest of the key, and the value.
-#[inline]
-fn take_entry<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8], &'a [u8])> {
-    let (shared, own, value) = (take_length(rest)?, take_length(rest)?, take_length(rest)?);
-    Some((shared, rest.split_off(..own)?, rest.split_off(..value)?))
-}
-
 /// Calls `visit` with each key, the next `N` bytes of the stored key, and the value.
 pub fn for_each<const N: usize>(block: &[u8], mut visit: impl FnMut(&[u8], &[u8; N], &[u8])) -> Result<()> {
     let mut walk = || {
         let (mut rest, mut key) = (Block::parse(block)?.entries, Vec::new());
         while !rest.is_empty() {
-            let (shared, own, value) = take_entry(&mut rest).filter(|(shared, ..)| *shared <= key.len())?;
+            let Entry { shared, key_suffix: own, value } =
+                take_entry(&mut rest).filter(|entry| entry.shared <= key.len())?;
             key.truncate(shared);
             key.extend_from_slice(own);
             let (key, trailer) = key.split_last_chunk()?;
@@ -88,7 +84,7 @@ pub fn relabel(block: &mut [u8], prefix: &[u8]) -> bool {
         let (mut at, mut last_length, mut is_renamed) = (0, 0, false);
         while at < end {
             let mut rest = &block[at..end];
-            let (shared, own, value) = take_entry(&mut rest)?;
+            let Entry { shared, key_suffix: own, value } = take_entry(&mut rest)?;
             at = end - rest.len();
             let own = at - value.len() - own.len()..at - value.len();
             let (key, trailer) = block[own].split_last_chunk_mut::<TRAILER_BYTES>()?;
@@ -129,7 +125,7 @@ impl<const INTERVAL: usize> Builder<INTERVAL> {
             self.restarts.push(self.bytes.len() as u32);
             self.last_key.clear();
         }
-        let shared = key.iter().zip(&self.last_key).take_while(|(a, b)| a == b).count();
+        let shared = shared_length(key, &self.last_key);
         for length in [shared, key.len() - shared + trailer.len(), value.len()] {
             put_varint(&mut self.bytes, length as u64);
         }

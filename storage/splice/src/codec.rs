@@ -13,7 +13,8 @@ const ZSTANDARD: u8 = 7;
 const COLUMNS: u8 = 0x80;
 /// Another stored block, followed by the prefix of its keys.
 pub const LABELLED: u8 = 0x81;
-/// No input of LZ4 grows by more.
+/// No input of these codecs grows by more.
+const ZSTANDARD_RATIO_MAX: usize = 32 << 10;
 const LZ4_RATIO_MAX: usize = 255;
 
 /// A stored block without its label, and the label's prefix.
@@ -74,7 +75,7 @@ impl<'a> Decoder<'a> {
         };
         let block = match *kind {
             LZ4 if length / LZ4_RATIO_MAX <= rest.len() => lz4_flex::decompress(rest, length).ok(),
-            ZSTANDARD => {
+            ZSTANDARD if length / ZSTANDARD_RATIO_MAX <= rest.len() => {
                 self.zstandard = self.zstandard.take().or_else(|| Decompressor::with_dictionary(self.dictionary).ok());
                 self.zstandard.as_mut()?.decompress(rest, length).ok()
             }

@@ -1,5 +1,6 @@
 //! The frame of a file in RocksDB's block-based format, version 7: numbers, handles, checksums and the footer.
 
+pub use starling_columns::{put_varint, take_length, take_varint};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The names of the blocks that the metaindex lists.
@@ -27,32 +28,6 @@ const FOOTER_START: [u8; 5] = [4, 0x3E, 0, 0x7A, 0];
 const FOOTER_END: [u8; 12] = [7, 0, 0, 0, 0xF7, 0xCF, 0xF4, 0x85, 0xB7, 0x41, 0xE2, 0x88];
 /// A block is followed by its compression type and its checksum.
 pub const BLOCK_END_BYTES: u64 = 5;
-
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-#[inline]
-pub fn take_varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in 0..10 {
-        let byte = *rest.split_off_first()?;
-        value |= u64::from(byte & 0x7F) << (7 * shift);
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
-}
-
-#[inline]
-pub fn take_length(rest: &mut &[u8]) -> Option<usize> {
-    u32::try_from(take_varint(rest)?).ok().map(|length| length as usize)
-}
 
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);

@@ -11,6 +11,7 @@ mod disk_use;
 mod encryption;
 mod errors;
 mod file_sizes;
+mod file_writer;
 mod index_layout;
 mod ingestion;
 mod large_values;
@@ -468,7 +469,7 @@ impl Engine for RocksEngine {
     }
 
     fn open_copy_as(&self, directory: &Path, mode: super::CopyMode) -> Result<Arc<dyn Engine>, EngineError> {
-        Ok(Arc::new(RocksEngine::open_read_only(directory, &self.keys, Some(mode))?))
+        Ok(Arc::new(RocksEngine::open_read_only(directory, &self.keys, Some(mode), None)?))
     }
 
     fn sorted_files(&self) -> Result<Vec<super::SortedFile>, EngineError> {

@@ -1,10 +1,33 @@
-//! The interface of an engine whose blocks of rows can be copied to another node (docs/decisions/0028-spliced-files.md).
+//! The interface of an engine with files, for [streaming](crate::store::stream_parts), restores and index builds.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
 
 use starling_splice::Finished;
 
-use super::{EngineError, StagedFile};
+use super::{Engine, EngineError, Space, StagedFile};
+
+/// The data files of a checkpoint on another machine.
+pub trait RemoteFiles: Send + Sync {
+    /// The size of each file, by its name.
+    fn sizes(&self) -> BTreeMap<String, u64>;
+
+    fn read(&self, name: &str, offset_bytes: u64, data: &mut [u8]) -> Result<(), String>;
+}
+
+/// Creates files of one space for [`Engine::ingest`].
+pub trait FileFactory {
+    fn create(&self) -> Result<Box<dyn FileWriter + '_>, EngineError>;
+}
+
+pub trait FileWriter {
+    /// The keys must ascend. Returns whether the file has reached its usual size.
+    fn add(&mut self, key: &[u8], value: &[u8]) -> Result<bool, EngineError>;
+
+    fn finish(self: Box<Self>) -> Result<StagedFile, EngineError>;
+}
 
 pub trait RowFiles {
     /// Flushes the memtables of rows.
@@ -16,6 +39,12 @@ pub trait RowFiles {
 
     /// A new file for [`Engine::ingest`](super::Engine::ingest). Flushing the writer syncs the file.
     fn create(&self) -> Result<(StagedFile, Box<dyn Write + Send>), EngineError>;
+
+    /// With `is_for_last_level`, the files are compressed as in the last level. Each writer then needs 4 MB more memory.
+    fn factory(&self, space: Space, is_for_last_level: bool) -> Result<Box<dyn FileFactory + '_>, EngineError>;
+
+    /// Opens a checkpoint whose directory has at least its logs and its list of files.
+    fn open_remote(&self, directory: &Path, files: Arc<dyn RemoteFiles>) -> Result<Arc<dyn Engine>, EngineError>;
 
     /// Refuses so many bytes of new data if they do not fit on the disk.
     fn check_fits(&self, size_bytes: usize) -> Result<(), EngineError>;

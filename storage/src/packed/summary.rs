@@ -49,6 +49,11 @@ impl RowSummary {
         (is_canonical && times.now_s < summary.alive_until_s).then_some(summary)
     }
 
+    /// Whether the row has a tombstone or a TTL.
+    pub fn needs_purge(&self) -> bool {
+        self.purge_from_s < i64::MAX
+    }
+
     /// Reads past a row. Fails wherever decoding the row would fail.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, FormatError> {
         let mut summary = RowSummary {

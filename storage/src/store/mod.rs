@@ -33,6 +33,8 @@ mod range_read;
 pub(crate) mod read;
 mod recent;
 mod reclaim;
+#[doc(hidden)]
+pub mod restoring;
 mod shards;
 mod shared;
 mod stats;

@@ -15,7 +15,7 @@ use crate::engine::row_files::file_error;
 use crate::engine::{Batch, Durability, EngineError, Space, StagedEntries, StagedFile};
 use crate::key;
 use crate::model::TableRef;
-use crate::trees::{Interval, TABLE_LENGTH, mark_changed};
+use crate::trees::{Change, Interval, TABLE_LENGTH, mark_as};
 use crate::windows::{Home, Origin};
 
 /// Size of a batch of the data that makes no file, in bytes. Writes wait for it.
@@ -35,12 +35,13 @@ pub struct StagedStream {
     /// The home that the files were written for.
     pub(super) adopted: Option<(Origin, Home)>,
     pub(super) unpurged: Unpurged,
+    pub(super) change: Change,
 }
 
 impl StagedStream {
     pub(super) fn new(table: TableRef, ranges: Vec<(Token, Token)>, unpurged: Unpurged) -> Self {
         let (files, entries, extents) = Default::default();
-        StagedStream { table, ranges, files, entries, extents, adopted: None, unpurged }
+        StagedStream { table, ranges, files, entries, extents, adopted: None, unpurged, change: Change::Own }
     }
 
     #[doc(hidden)]
@@ -152,7 +153,7 @@ impl RangeTransfers {
         Ok(true)
     }
 
-    fn write_entries(&self, mut part: StagedStream) -> Result<(), StoreError> {
+    pub(super) fn write_entries(&self, mut part: StagedStream) -> Result<(), StoreError> {
         let (entries, mut batch) = (std::mem::take(&mut part.entries), Batch::new());
         let mut add = |space: Space, key: Bytes, value: Bytes| {
             if batch.size_bytes() >= WRITTEN_BYTES {
@@ -191,7 +192,7 @@ impl RangeTransfers {
     ) -> Result<(), StoreError> {
         let (mut guards, mut marked) = (self.shared.shards.lock_all(), Batch::new());
         guards.iter_mut().for_each(LockedShard::touch_all);
-        for StagedStream { table, ranges, adopted, unpurged, .. } in parts {
+        for StagedStream { table, ranges, adopted, unpurged, change, .. } in parts {
             self.shared.check_table(*table)?;
             let mut unpurged = if is_last || unpurged.0.is_none() { unpurged } else { &Unpurged::NOTHING };
             if let Some((origin, expected)) = adopted {
@@ -204,7 +205,7 @@ impl RangeTransfers {
             for range in ranges {
                 self.changed_keys().note_all(*table, *range);
                 let interval = Interval::of_tokens(range.0, range.1);
-                mark_changed(&mut marked, &self.shared.trees, *table, &interval);
+                mark_as(*change, &mut marked, &self.shared.trees, *table, &interval);
                 self.purger.note_streamed(&mut marked, *table, &interval, unpurged);
             }
             self.indexer.note_streamed(&mut marked, *table, &batch)?;

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use starling_planted::{Bug, Flaw, is_planted};
 
+use super::Change;
 use super::journal::entry::{Kind, Record};
 use super::journal::state::JournalState;
 use crate::engine::{Batch, Space};
@@ -258,8 +259,8 @@ impl CommitMarks<'_> {
     /// Like [`CommitMarks::touch_purged`], for any keys of an interval.
     pub(crate) fn touch_purged_interval(&mut self, table: TableRef, interval: &Interval, batch: &mut Batch) {
         match self.record_of(table) {
-            Some(record) => self.records[record].2.add_interval(Kind::Stale, interval),
-            None => self.touch_interval(table, interval, batch),
+            Some(record) => self.records[record].2.add_interval(Kind::Stale, interval, None),
+            None => self.touch_interval(table, interval, Change::Own, batch),
         }
     }
 
@@ -267,7 +268,7 @@ impl CommitMarks<'_> {
     pub(crate) fn touch_purged(&mut self, table: TableRef, key: &[u8], batch: &mut Batch) {
         let Some(record) = self.record_of(table) else { return self.touch(table, key, batch) };
         let start = Bytes::copy_from_slice(key.get(TABLE_LENGTH..).unwrap_or_default());
-        self.records[record].2.add_interval(Kind::Stale, &Interval { end: key::successor(&start), start });
+        self.records[record].2.add_interval(Kind::Stale, &Interval { end: key::successor(&start), start }, None);
     }
 
     /// Has repair compare the rows that a write of this partition would change.
@@ -325,9 +326,14 @@ impl CommitMarks<'_> {
     }
 
     /// Marks all leaves of an interval.
-    pub(super) fn touch_interval(&mut self, table: TableRef, interval: &Interval, batch: &mut Batch) {
+    pub(super) fn touch_interval(&mut self, table: TableRef, interval: &Interval, change: Change, batch: &mut Batch) {
         if let Some(record) = self.record_of(table).filter(|_| !Flaw::JournalOmitsRanges.is_planted()) {
-            self.records[record].2.add_interval(Kind::Changed, interval);
+            let (kind, content) = match change {
+                Change::Own => (Kind::Changed, None),
+                Change::Common(content) => (Kind::Changed, Some(content)),
+                Change::Announced => (Kind::Stale, None),
+            };
+            self.records[record].2.add_interval(kind, interval, content);
         } else if !self.marks.is_off() {
             let (_, cycle) = self.of_table(table);
             self.put(table, cycle, &interval.start, Some(&interval.end), batch);

@@ -155,8 +155,23 @@ pub(crate) fn delete_tables(batch: &mut Batch, start: &[u8], end: &[u8]) {
 /// Marks an interval of a table as dirty, in the batch that changes the interval. The caller must hold the shard locks
 /// until the batch is written.
 pub(crate) fn mark_changed(batch: &mut Batch, trees: &TreeState, table: TableRef, interval: &Interval) {
+    mark_as(Change::Own, batch, trees, table, interval);
+}
+
+/// How repair treats a change of an interval.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Change {
+    /// It compares the interval.
+    Own,
+    /// It compares the interval unless the other replica has made a change with the same hash.
+    Common(u64),
+    /// It knows of the change by other entries of the journal.
+    Announced,
+}
+
+pub(crate) fn mark_as(change: Change, batch: &mut Batch, trees: &TreeState, table: TableRef, interval: &Interval) {
     let mut marks = trees.commit_marks();
-    marks.touch_interval(table, interval, batch);
+    marks.touch_interval(table, interval, change, batch);
     marks.finish(batch);
 }
 

@@ -7,12 +7,13 @@
 //! - [`layout`] knows each row's home, by the [`time`] in its key.
 //! - [`writes`] and [`reads`] translate keys; [`cursor`] puts the rows back into their order.
 //! - [`census`] finds the periods that have rows outside windows.
-//! - [`adoption`] finds a home for the rows that another replica has streamed.
+//! - [`adoption`] finds a home for the rows that another replica has streamed, and [`loading`] for restored rows.
 
 mod adoption;
 mod census;
 mod cursor;
 mod layout;
+mod loading;
 mod reads;
 mod spans;
 mod time;
@@ -30,6 +31,7 @@ use starling_sharded_lock::ShardedLock;
 pub(crate) use adoption::{Home, Origin};
 pub(crate) use census::Census;
 pub(crate) use layout::{WINDOWS_MAX, Window};
+pub(crate) use loading::Loading;
 
 use crate::engine::{
     self, Batch, Direction, Durability, Engine, EngineError, EngineStats, Snapshot, Space, StagedEntries, StagedFile,
@@ -96,6 +98,8 @@ pub(crate) struct Windows {
     next_number: Mutex<u32>,
     /// The tables of the files that wait to be ingested. Their rows are outside windows, and no census can see them yet.
     staged: Mutex<BTreeMap<PathBuf, TableRef>>,
+    /// A table is listed once for each of its [`Loading`]s. Lock it before the shards.
+    pub loading: Mutex<Vec<TableRef>>,
     /// Whether streaming may copy the files as they are. They have values that were purged since the last flush. That is harmless as long as the
     /// tombstones are kept, and the layouts still have a place for those values.
     pub are_files_current: AtomicBool,
@@ -111,6 +115,7 @@ impl Windows {
             tables: ShardedLock::new(Arc::new(tables)),
             next_number: Mutex::new(next_number),
             staged: Mutex::default(),
+            loading: Mutex::default(),
             are_files_current: false.into(),
         })
     }

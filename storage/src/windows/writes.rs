@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::layout::Plan;
 use super::reads::bounds_in;
+use super::time::Place;
 use super::{Table, Windows, place_of_row, renumbered, table_of};
 use crate::engine::BatchOperation::{self, Delete, DeleteRange, Merge, Put};
 use crate::engine::{EngineError, Space};
@@ -58,6 +59,22 @@ impl Planner {
 }
 
 impl Windows {
+    /// Changes the layout if a row needs that, and then updates the caller's copy of it.
+    #[inline]
+    pub(super) fn admit(
+        &self,
+        (id, table): (TableRef, &mut Table),
+        place: Place,
+        row: &Lifetime,
+    ) -> Result<(), EngineError> {
+        if !table.layout.admits(place, row) {
+            let plan = table.planner.lock().plan();
+            self.change(id, |layout, next_number| layout.admit(place, row, plan, next_number))?;
+            self.table(id).into_iter().for_each(|changed| *table = changed);
+        }
+        Ok(())
+    }
+
     /// Changes the keys of the rows in windows. The writer must hold the locks of their shards.
     pub(super) fn translate(&self, operations: &mut Vec<BatchOperation>) -> Result<(), EngineError> {
         let (mut last, mut deletions) = (None::<(TableRef, Option<Table>)>, Vec::new());
@@ -90,11 +107,7 @@ impl Windows {
                 if is_first && !replaces {
                     table.planner.lock().vote(&row);
                 }
-                if !table.layout.admits(place, &row) {
-                    let plan = table.planner.lock().plan();
-                    self.change(id, |layout, next_number| layout.admit(place, &row, plan, next_number))?;
-                    self.table(id).into_iter().for_each(|changed| *table = changed);
-                }
+                self.admit((id, table), place, &row)?;
             }
             match table.layout.window_at(place) {
                 Some(window) if !window.is_closed => *key = Bytes::from(renumbered(std::mem::take(key), window.number)),

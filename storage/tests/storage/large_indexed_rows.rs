@@ -212,3 +212,38 @@ fn a_sweep_that_begins_during_a_commit_removes_what_that_commit_makes_stale() {
     receiver.recv().unwrap().join().unwrap();
     assert_is_exact(&store, 1);
 }
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn a_large_build_ingests_its_entries_and_sees_rows_that_are_ingested_behind_it() {
+    use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+    use starling_storage::store::restoring::RangeRestore;
+
+    let directory = tempfile::tempdir().unwrap();
+    let engine: Arc<dyn Engine> = Arc::new(RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap());
+    let key = |row: u32| {
+        Vec::from_iter(
+            (0..100).flat_map(|word: u32| Token::from_key(&(row * 100 + word).to_be_bytes()).0.to_be_bytes()),
+        )
+    };
+    let rows =
+        |rows: std::ops::Range<u32>| Vec::from_iter(rows.map(|row| set_of(&key(row), [row % 7, 9, 10].into_iter(), 1)));
+    let (store, (_, backup)) = (open(&engine), new_store());
+    store.commit(&rows(0..7_000), Durability::NoSync).unwrap();
+    store.flush().unwrap();
+    backup.commit(&rows(7_000..7_500), Durability::NoSync).unwrap();
+    define(&store, Arc::new(Elements));
+    (0..5).for_each(|_| assert_eq!(store.indexer().maintain(&rules(NOW_S, 256)), Ok(IndexStep::Built)));
+    let job = RangeRestore {
+        checkpoints: &[&backup],
+        source: TABLE,
+        target: TABLE,
+        range: (Token::MIN, Token::MAX),
+        rewrite: None,
+    };
+    store.restore_range(&job, &|_| true).unwrap();
+    while store.indexer().maintain(&rules(NOW_S, 256)) == Ok(IndexStep::Built) {
+        assert!(store.size().unflushed_bytes < 4 << 20, "the entries have 19 MB");
+    }
+    assert_is_exact(&store, 3 * 7_500);
+}

@@ -4,6 +4,7 @@
 //! its seeds and on many small changes of them.
 
 mod columns;
+mod extents;
 mod frames;
 mod gossip;
 mod internode;
@@ -16,8 +17,9 @@ mod storage;
 pub type Target = fn(&[u8]);
 
 /// All targets by name.
-pub const TARGETS: [(&str, Target); 7] = [
+pub const TARGETS: [(&str, Target); 8] = [
     ("columns", columns::run),
+    ("extents", extents::run),
     ("frames", frames::run),
     ("gossip", gossip::run),
     ("internode", internode::run),

@@ -41,6 +41,7 @@ pub fn made(target: &str) -> Vec<(String, Vec<u8>)> {
                 include_bytes!("../../../storage/columns/tests/columns/golden/messages.bin").to_vec(),
             ),
         ],
+        "extents" => vec![("readings".to_owned(), include_bytes!("../../../storage/tests/golden/extent.bin").to_vec())],
         "frames" => frames(),
         "gossip" => vec![("exchange".to_owned(), gossip())],
         "internode" => internode(),

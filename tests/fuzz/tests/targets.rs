@@ -79,4 +79,4 @@ macro_rules! targets {
     };
 }
 
-targets!(columns, frames, gossip, internode, language, log, storage);
+targets!(columns, extents, frames, gossip, internode, language, log, storage);

@@ -56,6 +56,7 @@ impl Node {
             NodeJob::Hints | NodeJob::Views | NodeJob::Streams => {
                 self.backlog(job).map(|left| match self.describe_awaited() {
                     Some(nodes) => format!("{left}; {nodes}"),
+                    None if job == NodeJob::Views => left + &self.views.outlook(),
                     None => left,
                 })
             }

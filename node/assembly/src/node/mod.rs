@@ -6,6 +6,7 @@ mod jobs;
 mod marked_messages;
 mod peers;
 mod purging;
+mod restoring;
 mod routing;
 
 use std::sync::Arc;

@@ -62,3 +62,39 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub fn left(things: &str, count: usize) -> Option<String> {
     (count > 0).then(|| format!("{things} left: {count}"))
 }
+
+/// Tells the rate of a build and its time left, from what it has done since it was first seen.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct BuildReading {
+    /// Monotonic time, in microseconds.
+    pub at_us: u64,
+    /// The share that is done, from 0 to 1.
+    pub done: f64,
+    pub entries: u64,
+}
+
+impl BuildReading {
+    /// It is empty until the build has advanced.
+    pub fn outlook_since(self, first: BuildReading) -> String {
+        let (seconds, advance) = (self.at_us.saturating_sub(first.at_us) as f64 / 1e6, self.done - first.done);
+        if seconds == 0.0 || advance <= 0.0 {
+            return String::new();
+        }
+        let minutes = ((1.0 - self.done) / advance * seconds / 60.0).ceil();
+        format!(
+            ", {:.0} entries/s, about {minutes} min to go",
+            self.entries.saturating_sub(first.entries) as f64 / seconds
+        )
+    }
+}
+
+#[test]
+fn a_resumed_build_counts_only_its_own_advance() {
+    let first = BuildReading { at_us: 1_000_000, done: 0.5, entries: 70 };
+    assert_eq!(
+        BuildReading { at_us: 61_000_000, done: 0.625, entries: 670 }.outlook_since(first),
+        ", 10 entries/s, about 3 min to go"
+    );
+    assert_eq!(BuildReading { at_us: 2_000_000, ..first }.outlook_since(first), "");
+}

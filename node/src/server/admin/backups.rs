@@ -1,8 +1,7 @@
 //! The routes for snapshots, restores and verifications.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,11 +15,11 @@ use starling_assembly::Node;
 use starling_cluster::snapshots::NewSnapshot;
 
 use super::{answer, argument, refused, text, unless_from_web_page};
-use crate::server::management::restore::{RestoreRequest, Restores};
+use crate::server::management::restore::{LEASE_MS, LEASE_PATH, RestoreRequest, Restores, TASK_PATH};
 use crate::server::management::snapshots::{self, status};
 use crate::server::platform::archive::manifest::is_plain_name;
 use crate::server::platform::archive::probe;
-use crate::server::platform::archive::source::NODE_READ_BYTES;
+use crate::server::platform::archive::source::PASSED_ON_PATH;
 use crate::server::platform::refused::Refused;
 use crate::server::platform::world::World;
 
@@ -49,6 +48,9 @@ pub(super) fn routes(node: Arc<Node>, world: Arc<World>) -> (Router, Router) {
         .route("/internal/snapshots", get(own_checkpoints))
         .route(snapshots::PREPARE_PATH, post(prepare))
         .route("/internal/snapshots/file", get(file))
+        .route(LEASE_PATH, get(lease))
+        .route(TASK_PATH, get(restore_task))
+        .route(PASSED_ON_PATH, get(passed_on_file))
         .route("/internal/restore", get(unfinished_restores).post(resume));
     (public.with_state(backups.clone()), internal.with_state(backups))
 }
@@ -202,18 +204,39 @@ async fn file(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
     if !is_plain_name(&file) {
         return refused(&Refused::new(StatusCode::BAD_REQUEST, "file has to be a plain file name"));
     }
-    let number = |name| argument(query.as_deref(), name).and_then(|number| number.parse::<u64>().ok());
-    let (path, range) = (backups.world.uploads.checkpoint(&snapshot).join(file), number("start").zip(number("end")));
-    let read = move || {
-        let Some((start, end)) = range else {
-            let bytes = std::fs::metadata(&path).ok().map(|found| found.len());
-            return axum::Json(json!({ "bytes": bytes })).into_response();
-        };
-        let mut chunk = vec![0; end.saturating_sub(start).min(NODE_READ_BYTES) as usize];
-        match File::open(&path).and_then(|file| file.read_exact_at(&mut chunk, start)) {
-            Ok(()) => chunk.into_response(),
-            Err(error) => refused(&failed(format!("{}: {error}", path.display()))),
-        }
+    let (source, own) = (backups.world.snapshot_source(&backups.node, &snapshot), backups.node.host_id().to_string());
+    let response = match byte_range(query.as_deref()) {
+        Some(range) => source.read(&own, &file, range).await.map(IntoResponse::into_response),
+        None => source.size(&own, &file).await.map(|bytes| axum::Json(json!({ "bytes": bytes })).into_response()),
     };
-    tokio::task::spawn_blocking(read).await.unwrap_or_else(|error| refused(&failed(error.to_string())))
+    response.unwrap_or_else(|error| refused(&failed(error)))
+}
+
+/// Like [`file`], for the backup that this node is restoring.
+async fn passed_on_file(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
+    let [attempt, checkpoint, file] =
+        ["attempt", "checkpoint", "file"].map(|name| text(query.as_deref(), name).unwrap_or_default());
+    let served = backups
+        .restores
+        .workers
+        .serve(attempt.parse().unwrap_or(0), &checkpoint, &file, byte_range(query.as_deref()))
+        .await;
+    served.map_or_else(|error| refused(&failed(error)), IntoResponse::into_response)
+}
+
+fn byte_range(query: Option<&str>) -> Option<Range<u64>> {
+    Some(argument(query, "start")?.parse().ok()?..argument(query, "end")?.parse().ok()?)
+}
+
+async fn restore_task(State(backups): Shared, RawQuery(query): RawQuery) -> Response {
+    answer::<()>(Ok(backups
+        .restores
+        .workers
+        .answer(&text(query.as_deref(), "call").unwrap_or_default())
+        .await
+        .map_err(failed)))
+}
+
+async fn lease(State(backups): Shared, RawQuery(query): RawQuery) {
+    backups.node.lease_snapshot(&name(query.as_deref()), LEASE_MS);
 }

@@ -13,6 +13,7 @@ use rocksdb::{
     ReadTier, WriteOptions,
 };
 use starling_blob_files::{BLOB_FAMILY, Database};
+use starling_encryption::{Remote, remote_environment};
 
 use super::errors::blob_error;
 use super::file_sizes::KnownFiles;
@@ -42,6 +43,7 @@ const COPIED_LOG_BYTES_MAX: u64 = 64 << 20;
 
 /// Size of the block cache for scanning a checkpoint, in bytes.
 const CACHE_BYTES: usize = 16 << 20;
+const PARTIAL_OPEN_FILES_MAX: i32 = 74;
 
 impl RocksEngine {
     /// Opens a checkpoint, or a copy of one, for reading.
@@ -51,10 +53,15 @@ impl RocksEngine {
 
     /// Like [`RocksEngine::open_checkpoint`], for a checkpoint whose files are encrypted with `keys`.
     pub fn open_encrypted_checkpoint(path: &Path, keys: &Keys) -> Result<Self, EngineError> {
-        Self::open_read_only(path, keys, None)
+        Self::open_read_only(path, keys, None, None)
     }
 
-    pub(super) fn open_read_only(path: &Path, keys: &Keys, mode: Option<CopyMode>) -> Result<Self, EngineError> {
+    pub(super) fn open_read_only(
+        path: &Path,
+        keys: &Keys,
+        mode: Option<CopyMode>,
+        remote: Option<Remote>,
+    ) -> Result<Self, EngineError> {
         records::check(path, keys).map_err(|error| encryption::explain(error, path, keys))?;
         let settings = RocksSettings { block_cache_bytes: CACHE_BYTES, ..RocksSettings::default() };
         let cache = Cache::new_lru_cache(settings.block_cache_bytes);
@@ -65,6 +72,15 @@ impl RocksEngine {
             )
         });
         let mut options = database_options(&settings, keys)?;
+        if let Some(remote) = remote {
+            options.set_env(&remote_environment(keys, remote).map_err(EngineError::Open)?);
+        }
+        if mode == Some(CopyMode::Partial) {
+            // A restore has several checkpoints open, and reads only a few files of each at a time.
+            options.set_max_open_files(PARTIAL_OPEN_FILES_MAX);
+            options.set_table_cache_num_shard_bits(0);
+            options.set_skip_stats_update_on_db_open(true);
+        }
         options.create_if_missing(false);
         options.create_missing_column_families(false);
         // RocksDB's default is to stop at a damaged record and to report success. An intact checkpoint may end with an

@@ -1,14 +1,16 @@
 //! Ingestion: much data becomes part of the store as sorted files, without the log and the memtables.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use rocksdb::{IngestExternalFileOptions, SstFileWriter, properties};
+use rocksdb::{IngestExternalFileOptions, properties};
 
-use super::{RocksEngine, environment, space_options};
+use super::RocksEngine;
+use super::file_writer::Factory;
+use crate::engine::row_files::FileFactory;
 use crate::engine::{EngineError, Space, StagedEntries, StagedFile};
 
 /// Beginning of the names of files that are written to be ingested. What a crash leaves of them is removed at the next start.
@@ -82,23 +84,10 @@ impl RocksEngine {
         entries: &[(Bytes, Bytes)],
         synced_bytes: usize,
     ) -> Result<StagedFile, EngineError> {
-        let staged = self.next_staged_file(space);
-        let mut options = space_options(space, &self.settings, &self.cache, (self.index_layout(), &self.table_rules));
-        options.set_env(&environment(&self.keys)?);
-        let mut writer = SstFileWriter::create(&options);
-        self.stop_on(writer.open(&staged.path))?;
-        let file = File::open(&staged.path).map_err(|error| EngineError::Io(error.to_string()))?;
-        let mut unsynced_bytes = 0;
-        for (key, value) in entries {
-            self.stop_on(writer.merge(key, value))?;
-            unsynced_bytes += key.len() + value.len();
-            if unsynced_bytes >= synced_bytes {
-                unsynced_bytes = 0;
-                file.sync_data().map_err(|error| EngineError::Io(error.to_string()))?;
-            }
-        }
-        self.stop_on(writer.finish())?;
-        Ok(staged)
+        let factory = Factory::new(self, space, false, synced_bytes)?;
+        let mut writer = factory.create()?;
+        entries.iter().try_for_each(|(key, value)| writer.add(key, value).map(drop))?;
+        writer.finish()
     }
 }
 

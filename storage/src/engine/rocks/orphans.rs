@@ -17,7 +17,7 @@ pub(super) fn remove(path: &Path, keys: &Keys) -> bool {
         name.to_str().is_some_and(|name| [".sst", ".blob", trash::ENDING].iter().any(|end| name.ends_with(end)))
     };
     let mut orphans: BTreeSet<OsString> = names.filter(is_data).collect();
-    let live = RocksEngine::open_read_only(path, keys, None).ok().and_then(|store| store.sorted_files().ok());
+    let live = RocksEngine::open_read_only(path, keys, None, None).ok().and_then(|store| store.sorted_files().ok());
     let Some(live) = live else { return false };
     for file in live {
         orphans.remove(&OsString::from(file.name));

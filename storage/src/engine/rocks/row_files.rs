@@ -1,15 +1,18 @@
 //! Reads the stored blocks of a range for a new replica, and creates the files for them there.
 
 use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
 
 use rocksdb::{DBRawIterator, ReadTier, properties};
-use starling_encryption::{DecryptedFile, EncryptedFile};
+use starling_encryption::{DecryptedFile, EncryptedFile, Remote};
 use starling_splice::{Cut, FileBounds, Finished};
 
 use super::disk_use::{INGESTED_FILES_MAX, NEAR_STALL_BYTES};
+use super::file_writer::Factory;
 use super::{RocksEngine, engine_error, read_options};
-use crate::engine::row_files::{RowFiles, file_error};
-use crate::engine::{EngineError, Space, StagedFile};
+use crate::engine::row_files::{FileFactory, RemoteFiles, RowFiles, file_error};
+use crate::engine::{CopyMode, Engine, EngineError, Space, StagedFile};
 
 /// A file's part of a range is copied in blocks from this size on, in bytes without compression. Each such part makes a file on the new replica.
 const LARGE_BYTES: u64 = 1 << 20;
@@ -80,6 +83,18 @@ impl RowFiles for RocksEngine {
         let staged = self.next_staged_file(Space::Rows);
         let output = EncryptedFile::create(&staged.path, &self.keys, SYNCED_BYTES).map_err(file_error)?;
         Ok((staged, Box::new(output)))
+    }
+
+    fn factory(&self, space: Space, is_for_last_level: bool) -> Result<Box<dyn FileFactory + '_>, EngineError> {
+        Ok(Box::new(Factory::new(self, space, is_for_last_level, 2 * SYNCED_BYTES as usize)?))
+    }
+
+    fn open_remote(&self, directory: &Path, files: Arc<dyn RemoteFiles>) -> Result<Arc<dyn Engine>, EngineError> {
+        let remote = Remote {
+            sizes: files.sizes(),
+            read: Arc::new(move |name, offset_bytes, data| files.read(name, offset_bytes, data)),
+        };
+        Ok(Arc::new(RocksEngine::open_read_only(directory, &self.keys, Some(CopyMode::Partial), Some(remote))?))
     }
 
     fn check_fits(&self, size_bytes: usize) -> Result<(), EngineError> {

@@ -9,6 +9,7 @@ use starling_ring::Token;
 
 use super::area::Area;
 use super::keys::{self, IndexRef};
+use super::run::Run;
 use super::scan::{TableScan, Way};
 use super::state::IndexState;
 use super::sweep::{Entry, EntryCheck};
@@ -23,6 +24,9 @@ use crate::store::{Indexer, StoreError};
 
 /// Size of the rows and entries that one step of background work handles, in bytes.
 pub(super) const STEP_BYTES_MAX: usize = 4 << 20;
+/// So many indexes may keep a [`Run`] in memory, if their tables have so many bytes in files.
+const RUNS_MAX: usize = 4;
+const GATHERED_TABLE_BYTES_MIN: u64 = 4 << 20;
 
 /// The result of one step of [`Indexer::verify`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,8 +105,13 @@ impl Indexer {
         rows_max: usize,
     ) -> Result<(), StoreError> {
         let mut progress = state.progress.lock().clone();
-        let Some((start, end)) = progress.unindexed.first() else { return Ok(()) };
-        let unfinished = state.unfinished_row.lock().take();
+        let Some((first, _)) = progress.unindexed.first() else { return Ok(()) };
+        let begun = state.run.lock().take();
+        let may_go_on = begun.is_some() || !definition.is_vector && self.may_gather(state.index.table);
+        let mut run = begun.unwrap_or_else(|| Run::new(first));
+        let start = &run.rows.1;
+        let Some((_, end)) = progress.unindexed.iter().find(|(_, end)| start < end) else { return Ok(()) };
+        let unfinished = state.unfinished_row.lock().take().filter(|row| row.key == *start);
         let needed = self.needed_entries(
             &*self.shared.engine.snapshot()?,
             (definition, state),
@@ -110,19 +119,28 @@ impl Indexer {
             rows_max,
             unfinished,
         )?;
-        match needed.rest.filter(|rest| rest < end) {
-            Some(rest) => progress.unindexed[0].0 = rest,
-            None => _ = progress.unindexed.remove(0),
+        let has_room = run.add(&needed.entries, needed.rest.filter(|rest| rest < end).unwrap_or_else(|| end.clone()));
+        if may_go_on && has_room && run.rows.1 < *end {
+            *state.run.lock() = Some(run);
+        } else {
+            progress.remove_unindexed(&run.rows);
+            // The engine above this one would empty the row cache at each ingestion.
+            let mut batch = run.store(self.shared.windows.stored())?;
+            batch.put(Space::Indexes, state.index.state_key(), progress.encode());
+            self.shared.engine.write(batch, Durability::NoSync)?;
+            *state.progress.lock() = progress;
         }
-        let added = needed.entries.len() as u64;
-        let mut batch = batch_of(needed.entries);
-        batch.put(Space::Indexes, state.index.state_key(), progress.encode());
-        self.shared.engine.write(batch, Durability::NoSync)?;
-        *state.progress.lock() = progress;
         *state.unfinished_row.lock() = needed.unfinished;
-        state.changes.fetch_add(added, Ordering::Relaxed);
-        self.shared.stats.index_entries_built.fetch_add(added, Ordering::Relaxed);
+        state.changes.fetch_add(needed.entries.len() as u64, Ordering::Relaxed);
+        self.shared.stats.index_entries_built.fetch_add(needed.entries.len() as u64, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Whether a new run may take several steps.
+    fn may_gather(&self, table: TableRef) -> bool {
+        let (first, last) = key::whole_table(table.id);
+        let runs = self.shared.tables.read().indexes.all().filter(|index| index.state.run.lock().is_some()).count();
+        runs < RUNS_MAX && self.shared.engine.range_bytes(Space::Rows, &first, &last) >= GATHERED_TABLE_BYTES_MIN
     }
 
     /// Checks that the next `rows_max` rows have their entries, and writes the missing entries. It starts at `resume`,

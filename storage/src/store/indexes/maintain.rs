@@ -185,7 +185,7 @@ impl Indexer {
             // A sweep ran while the clock was ahead, and may have removed the entries of live values. Rebuild the
             // index. Otherwise lookups would have to scan the table until the clock reaches `expired_s`.
             *progress = Progress { generations: progress.generations.clone(), ..Progress::unbuilt(state.index.table) };
-            *state.unfinished_row.lock() = None;
+            (*state.unfinished_row.lock(), *state.run.lock()) = (None, None);
         }
         let is_built = progress.unindexed.is_empty();
         drop(progress);

@@ -24,6 +24,7 @@ mod lookup;
 mod maintain;
 mod pace;
 mod rewrites;
+mod run;
 mod scan;
 mod state;
 mod sweep;

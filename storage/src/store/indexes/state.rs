@@ -13,6 +13,7 @@ use super::build::UnfinishedRow;
 use super::keys::{IndexRef, position};
 use super::maintain::Schedule;
 use super::rewrites::Rewrites;
+use super::run::Run;
 use super::vectors::{Generations, Recall};
 use crate::engine::{Batch, Space};
 use crate::format::wire::{Reader, put_bytes, put_signed, put_varint};
@@ -48,9 +49,11 @@ pub(super) struct IndexState {
     pub wants_full_sweep: AtomicBool,
     pub schedule: Mutex<Schedule>,
     pub rewrites: Rewrites,
-    /// The first row of the first unindexed range, if the build has written only some of that row's entries. Used only
+    /// The row at which the build goes on, if it has listed only some of that row's entries. Used only
     /// under `Indexer::work`.
     pub unfinished_row: Mutex<Option<UnfinishedRow>>,
+    /// The entries that the build has not stored yet. Used only under `Indexer::work`.
+    pub run: Mutex<Option<Run>>,
 }
 
 /// The stored state of an index.
@@ -87,6 +90,7 @@ impl IndexState {
             schedule: Mutex::default(),
             rewrites: Rewrites::default(),
             unfinished_row: Mutex::default(),
+            run: Mutex::default(),
         })
     }
 
@@ -140,6 +144,12 @@ impl Progress {
             all[at - 1].1 = all.remove(at).1;
         }
         self.unindexed = all;
+    }
+
+    pub fn remove_unindexed(&mut self, (start, end): &KeyRange) {
+        let around =
+            |(from, to): &KeyRange| [(from.clone(), to.min(start).clone()), (from.max(end).clone(), to.clone())];
+        self.unindexed = merged(self.unindexed.iter().flat_map(around).collect());
     }
 
     /// The share of the tokens that is indexed, from 0 to 1.

@@ -184,6 +184,7 @@ impl Indexer {
         let mut batch = Batch::new();
         for LocalIndex { definition, state } in self.shared.tables.read().indexes.of(table) {
             *state.unfinished_row.lock() = None;
+            state.run.lock().take_if(|run| ranges.iter().any(|range| run.overlaps(range)));
             match definition {
                 Some(_) => state.change(&mut batch, |progress| progress.add_unindexed(ranges)),
                 None => state.invalidate(&mut batch),

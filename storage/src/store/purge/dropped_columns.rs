@@ -4,7 +4,7 @@ use crate::canonical::row_is_empty;
 use crate::model::{ColumnId, Mutation, Row};
 
 /// Removes the data of these columns, which are in ascending order. Returns whether there was any.
-pub(super) fn strip(row: &mut Row, dropped: &[ColumnId]) -> bool {
+pub(crate) fn strip(row: &mut Row, dropped: &[ColumnId]) -> bool {
     let before = row.columns.len();
     row.columns.retain(|data| dropped.binary_search(&data.column).is_err());
     row.columns.len() < before

@@ -27,6 +27,10 @@ impl Unpurged {
     pub const NOTHING: Unpurged = Unpurged(Some(BTreeSet::new()));
     pub const ALL: Unpurged = Unpurged(None);
 
+    pub fn add_token(&mut self, token: Token) {
+        self.0.take_if(|tokens| tokens.insert(token) && tokens.len() > TOKENS_MAX);
+    }
+
     pub fn add(&mut self, other: Unpurged) {
         let both = self.0.take().zip(other.0).map(|(mut own, others)| {
             own.extend(others);

@@ -29,6 +29,10 @@ impl WindowWork {
     /// Closes the due windows. `None` if there is nothing to do.
     pub fn begin(purger: &Purger, table: TableRef, settled: Settled, now_s: i64) -> Result<Option<Self>, StoreError> {
         let windows = &purger.shared.windows;
+        let loading = windows.loading.lock();
+        if loading.contains(&table) {
+            return Ok(None);
+        }
         let due = || Vec::from_iter(windows.of(table).into_iter().filter(|window| window.is_due(settled)));
         let census = windows.begin_census(table, now_s)?;
         if census.is_none() && due().is_empty() {

@@ -58,8 +58,8 @@ impl Record {
         self.add(Kind::Write, content, |out| put_write(out, partition));
     }
 
-    pub fn add_interval(&mut self, kind: Kind, interval: &Interval) {
-        self.add(kind, None, |out| put_slice(out, &interval.start, &interval.end));
+    pub fn add_interval(&mut self, kind: Kind, interval: &Interval, content: Option<u64>) {
+        self.add(kind, content, |out| put_slice(out, &interval.start, &interval.end));
     }
 
     fn add(&mut self, kind: Kind, content: Option<u64>, put_body: impl FnOnce(&mut Vec<u8>)) {

@@ -174,7 +174,7 @@ impl Journal<'_> {
     /// Adds an entry about an interval to a batch.
     pub(super) fn add_interval(&self, kind: Kind, interval: &Interval, batch: &mut Batch) {
         let mut record = Record::new();
-        record.add_interval(kind, interval);
+        record.add_interval(kind, interval, None);
         self.state().append(self.table, record, batch);
     }
 

@@ -9,6 +9,8 @@ mod files;
 mod lengths;
 mod model;
 #[cfg(feature = "rocksdb")]
+mod restoring;
+#[cfg(feature = "rocksdb")]
 mod splicing;
 
 use std::sync::Arc;

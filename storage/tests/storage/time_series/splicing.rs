@@ -318,3 +318,47 @@ fn the_ranges_of_one_file_do_not_multiply_its_filter() {
     );
     assert_same(&target.store, &source.store);
 }
+
+/// Never change these files: nodes send such extents, and store such files.
+#[test]
+fn an_extent_and_its_spliced_file_stay_readable() {
+    let golden = std::path::PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/golden");
+    let (source, copy) = (Replica::new(options(None), 0), Replica::new(StorageOptions::default(), 0));
+    write(&source.store, 0..1, START_S);
+    let (expected, mut sent) = (all_rows(&source.store), Vec::new());
+    let prefix = *expected[0].0.first_chunk().unwrap();
+    //BLESS
+    if !golden.join("spliced.sst").exists() {
+        let source = compacted(options(Some(10)), 2);
+        let (a, z) = key::token_range(
+            starling_storage::model::TableRef { incarnation: 1 << 31, ..TABLE },
+            Token::MIN,
+            Token::MAX,
+        );
+        let cut = source.store.engine().row_files().unwrap().cut([&a, &a, &z], 1).unwrap().unwrap();
+        std::fs::write(golden.join("extent.bin"), &cut.extents[0]).unwrap();
+        let extent = starling_splice::Extent::decode(&cut.extents[0]).unwrap();
+        let mut splicer = starling_splice::Splicer::new(
+            std::fs::File::create(golden.join("spliced.sst")).unwrap(),
+            prefix,
+            &extent,
+            Default::default(),
+        );
+        splicer.add(&extent).unwrap();
+        splicer.finish().unwrap();
+    }
+    //END
+    let [extent, spliced] = ["extent.bin", "spliced.sst"].map(|name| std::fs::read(golden.join(name)).unwrap());
+    starling_splice::Extent::decode(&extent)
+        .unwrap()
+        .for_each_row(prefix, |key, value| sent.push((key.to_vec(), value[2..].to_vec())))
+        .unwrap();
+    assert!(sent.len() > 100 && expected.starts_with(&sent));
+    let (file, mut output) = copy.store.engine().row_files().unwrap().create().unwrap();
+    output.write_all(&spliced).and_then(|()| output.flush()).unwrap();
+    copy.store.engine().ingest(vec![file]).unwrap();
+    assert!(
+        all_rows(&copy.store) == sent
+            && sent.iter().all(|(key, _)| copy.store.engine().get(Space::Rows, key).unwrap().is_some())
+    );
+}

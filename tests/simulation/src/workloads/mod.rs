@@ -11,6 +11,7 @@ mod presets;
 mod readings;
 mod replication;
 mod restore;
+mod restore_slices;
 mod user_types;
 mod views;
 

@@ -20,6 +20,7 @@ use starling_storage::store::Store;
 use uuid::Uuid;
 
 use super::Workload;
+use super::restore_slices::Slices;
 use crate::clients::ClientOperation;
 use crate::features::Feature;
 use crate::oracle;
@@ -64,6 +65,8 @@ struct Job {
     table: String,
     /// The latest timestamp that the checkpoints record.
     stamp: u64,
+    /// Either the replicas ingest slices, or the rows are sent as writes.
+    slices: Option<Slices>,
     unsent: VecDeque<Partition>,
     in_flight: Option<InFlight>,
     expected: BTreeSet<Item>,
@@ -93,7 +96,8 @@ impl Restore {
             Some(machines.iter().filter_map(open).collect())
         })?;
         let records = checkpoints.first()?.scan_meta(journal::PREFIX, None, usize::MAX).ok()?;
-        let schema = StoredLog::load(records).ok()?.metadata?.schema.clone();
+        let saved = StoredLog::load(records).ok()?.metadata?;
+        let schema = saved.schema.clone();
         let tables: Vec<&Arc<Table>> = schema.keyspaces.get("sim")?.tables.values().collect();
         let table = *tables.get(world.random.below(tables.len().max(1) as u64) as usize)?;
         let parts = restored_parts(&checkpoints, table).filter(|parts| !parts.is_empty())?;
@@ -110,11 +114,24 @@ impl Restore {
             TableChoice { keyspace: Some("sim".into()), table: Some(table.name.clone()), into: Some(KEYSPACE.into()) };
         let now = world.now();
         world.trace.add_line(now, format_args!("sim.{} is restored, in {} parts", table.name, parts.len()));
+        let (selection, stamp) = (
+            Selection::of(&schema, &choice).expect("the snapshot has the table"),
+            checkpoints.iter().map(stored_stamp).max()?,
+        );
+        let slices = match saved.format_version.number() >= 8 && !world.random.one_in(4) {
+            true => Some(Slices::survey(checkpoints, table.table, 1 + world.random.below(30))?),
+            false => None,
+        };
         Some(Job {
-            selection: Selection::of(&schema, &choice).expect("the snapshot has the table"),
+            selection: if slices.is_some() { selection.without_views() } else { selection },
             table: table.name.clone(),
-            stamp: checkpoints.iter().map(stored_stamp).max()?,
-            unsent: parts.into_iter().flat_map(|part| split(part, self.write_bytes)).collect(),
+            stamp,
+            unsent: parts
+                .into_iter()
+                .filter(|_| slices.is_none())
+                .flat_map(|part| split(part, self.write_bytes))
+                .collect(),
+            slices,
             in_flight: None,
             expected: live_items(stored),
             create_at_us: 0,
@@ -165,6 +182,9 @@ impl Job {
             None => self.request_table(&node, world.now()),
             Some(table) => {
                 self.is_created = true;
+                if let Some((slices, cluster)) = self.slices.as_mut().zip(node.cluster_state()) {
+                    return (0..WRITES_PER_STEP).for_each(|_| slices.step(world, &cluster, table.table));
+                }
                 let (count, writes) = (self.unsent.len().min(WRITES_PER_STEP), Arc::<Writes>::default());
                 for (request, partition) in (0..).zip(self.unsent.drain(..count)) {
                     writes.0.lock().0.insert(request, partition.clone());
@@ -178,7 +198,7 @@ impl Job {
     }
 
     fn is_finished(&self) -> bool {
-        self.unsent.is_empty() && self.in_flight.is_none()
+        self.unsent.is_empty() && self.in_flight.is_none() && self.slices.as_ref().is_none_or(Slices::is_finished)
     }
 
     /// The first replica whose data differs from the snapshot's.

@@ -14,6 +14,7 @@ use starling_storage::walk::TableWalk;
 use super::batches::{batch_command, own_share};
 use super::work::{Upkeep, Work};
 use crate::coordinator::write::entries::EntryLevel;
+use crate::shared::background::BuildReading;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
@@ -28,13 +29,36 @@ pub(super) struct Build {
     walk: TableWalk,
     /// Whether the stored progress is outdated.
     has_advanced: bool,
+    first: BuildReading,
+    entries: u64,
+}
+
+impl Build {
+    fn new(start: Token, rest: (Token, Token), context: &Context) -> Self {
+        let first = BuildReading { at_us: context.now().us, done: 0.0, entries: 0 };
+        let build = Build { start, walk: TableWalk::new(rest), has_advanced: false, first, entries: 0 };
+        Build { first: build.reading(context), ..build }
+    }
+
+    fn reading(&self, context: &Context) -> BuildReading {
+        let (reached, end) = self.walk.rest();
+        BuildReading {
+            at_us: context.now().us,
+            done: reached.0.abs_diff(self.start.0) as f64 / end.0.abs_diff(self.start.0).max(1) as f64,
+            entries: self.entries,
+        }
+    }
+
+    pub fn outlook(&self, context: &Context) -> String {
+        self.reading(context).outlook_since(self.first)
+    }
 }
 
 pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     if work.upkeep.build.is_none() {
         work.upkeep.build = stored_build(work).or_else(|| {
             let range = work.plan.definition.build.first_gap(own_share(work.cluster, &work.plan.base.keyspace)?)?;
-            Some(Build { start: range.0, walk: TableWalk::new(range), has_advanced: false })
+            Some(Build::new(range.0, range, work.context()))
         });
     }
     let Some(Build { start, walk, .. }) = &work.upkeep.build else { return };
@@ -44,10 +68,11 @@ pub(super) fn begin_batch(work: &mut Work<'_>, now_s: i64) {
     }
     work.read(batch_command(walk, &work.plan.base, now_s), ConsistencyLevel::All, move |work, found| {
         let entries = work.entries_of(found.partitions, now_s);
-        work.write(entries.rows, EntryLevel::AllPlaced, |work| {
+        let count = entries.rows.len() as u64;
+        work.write(entries.rows, EntryLevel::AllPlaced, move |work| {
             if let Some(build) = &mut work.upkeep.build {
                 build.walk.advance(found.truncated_at);
-                build.has_advanced = true;
+                (build.has_advanced, build.entries) = (true, build.entries + count);
             }
         });
     });
@@ -71,7 +96,7 @@ fn stored_build(work: &Work<'_>) -> Option<Build> {
         return None;
     };
     work.plan.definition.build.first_gap((Token(start), Token(end)))?;
-    Some(Build { start: Token(start), walk: TableWalk::new((Token(reached), Token(end))), has_advanced: false })
+    Some(Build::new(Token(start), (Token(reached), Token(end)), work.context()))
 }
 
 /// Stores how far the builds are, if any has advanced.

@@ -146,6 +146,17 @@ impl MaterializedViews {
         self.state.lock().views.values().filter(|upkeep| upkeep.build.is_some() || upkeep.check.is_pending()).count()
     }
 
+    /// The rate and the time left of the newest view that this node builds.
+    pub(crate) fn outlook(&self) -> String {
+        self.state
+            .lock()
+            .views
+            .values()
+            .rev()
+            .find_map(|upkeep| Some(upkeep.build.as_ref()?.outlook(&self.context)))
+            .unwrap_or_default()
+    }
+
     /// Takes one step of the job.
     pub(crate) fn step(&self, cluster: &Arc<ClusterState>) -> Step {
         let (context, requests) = (&*self.context, &self.context.view_requests);

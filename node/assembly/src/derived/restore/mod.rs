@@ -2,9 +2,13 @@
 
 mod change_log;
 mod definition;
+#[doc(hidden)]
+pub mod logged_parts;
 mod merge;
 mod point_in_time;
 mod schema;
+#[doc(hidden)]
+pub mod slices;
 mod split;
 mod undo;
 mod unpublished;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use starling_catalog::schema::{Keyspace, Schema, Table};
+use starling_catalog::schema::{Column, Keyspace, Schema, Table};
 use starling_cluster::Metadata;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::{Placement, ReplicationStrategy, Token, Topology};
@@ -138,6 +138,40 @@ impl Selection {
                 target.tables.insert(table.name.clone(), Arc::new(copy));
             }
             next.keyspaces.insert(name.clone(), Arc::new(target));
+        }
+        Ok(next)
+    }
+
+    /// The same tables without their views. Ingested rows get no entries, so the views are built afterwards.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_views(&self) -> Selection {
+        let mut plain = self.clone();
+        for table in plain.keyspaces.iter_mut().flat_map(|(keyspace, _)| Arc::make_mut(keyspace).tables.values_mut()) {
+            Arc::make_mut(table).views.clear();
+        }
+        plain
+    }
+
+    /// Returns the schema with the views that these restored tables still lack.
+    #[doc(hidden)]
+    pub fn add_views_to(&self, schema: &Schema, ids: &[TableId]) -> Result<Schema, CqlError> {
+        let mut next = schema.clone();
+        for (source, target) in self.tables(schema).into_iter().filter(|(_, target)| ids.contains(&target.table.id)) {
+            let lacking = source.views.iter().filter(|view| target.views.iter().all(|own| own.name != view.name));
+            let mut table = Table { views: lacking.cloned().collect(), ..Table::clone(&target) };
+            let Some(keyspace) = schema.keyspaces.get(&table.keyspace).filter(|_| !table.views.is_empty()) else {
+                continue;
+            };
+            let is_kept = |column: &Column| table.column_by_id(column.id).is_some_and(|now| now.name == column.name);
+            if !source.columns.iter().all(is_kept) || table.options.gc_grace_s == 0 {
+                // The table was altered during the restore, so its views may no longer be valid.
+                continue;
+            }
+            table.renew_views(keyspace, &mut next.next_table_id)?;
+            table.views.extend(target.views.iter().cloned());
+            table.views.sort_by(|one, other| one.name.cmp(&other.name));
+            next.replace(table);
         }
         Ok(next)
     }

@@ -53,6 +53,13 @@ impl AntiEntropy {
             .map_or_else(Vec::new, |cluster| self.shared.transfer_progress.transfers(&cluster))
     }
 
+    /// Postpones the repair of a table while a restore fills it.
+    #[doc(hidden)]
+    pub fn set_restoring(&self, table: TableRef, is_restoring: bool) {
+        let mut restored = self.shared.transfer_progress.restored.lock();
+        _ = if is_restoring { restored.insert(table) } else { restored.remove(&table) };
+    }
+
     /// The streamed bytes that this node has stored without decoding them.
     #[doc(hidden)]
     pub fn spliced_bytes(&self) -> u64 {

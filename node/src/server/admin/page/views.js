@@ -209,6 +209,16 @@ const maintenance = [
     ];
     return table(columns, rowsOf(nodes), "No node has answered.");
   }),
+  ofAllNodes("Restores", "restore", (nodes) => {
+    const begun = nodes.filter(({ answer }) => answer && answer.state !== "none");
+    const rows = begun.map(({ address, answer, error }) => ({ ...answer, ...answer.stage, address, isStale: Boolean(error) }));
+    const columns = [
+      ["Coordinator", "address"], ["State", (row) => row.name ?? row.state], ["Tables", (row) => `${row.tables_done} of ${row.tables}`],
+      ["Restored", "bytes", bytes], ["Done", (row) => row.stage && row.percent_done / 100, percent],
+      ["Rate", "bytes_per_second", (rate) => `${bytes(rate)}/s`], ["Left", "seconds_left", inSeconds], ["Problem", (row) => row.error ?? row.retrying, "code"],
+    ];
+    return table(columns, rows, "Nothing is being restored.");
+  }),
   {
     title: "Snapshots and backups",
     load: async () => {

@@ -70,6 +70,9 @@ fn give_up_automatic_snapshots(node: &Arc<Node>, is_dropping: &Arc<AtomicBool>) 
         for name in cluster.metadata.automatic_snapshots().map(|snapshot| &snapshot.name) {
             let (tell, told) = std::sync::mpsc::channel();
             let Some(node) = node.upgrade() else { return };
+            if node.is_snapshot_leased(name) {
+                continue;
+            }
             node.epoch_log
                 .change(ChangeRequest::drop_snapshot(name.clone()), Box::new(move |outcome| _ = tell.send(outcome)));
             // A node that stops drops its listeners, which ends the wait.

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use starling_assembly::LocalIndex;
-use starling_assembly::background::Step;
+use starling_assembly::background::{BuildReading, Step};
 use starling_cluster::LogPosition;
 use starling_storage::store::IndexStep;
 
+use crate::server::machine::process::clock;
 use crate::server::management::reports::Reports;
 use crate::server::platform::job_runner::Job;
 
@@ -24,6 +26,7 @@ pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
         reports: reports.clone(),
         builds: BTreeMap::new(),
         position: None,
+        readings: None,
         look_at: None,
         worked_at: None,
     })
@@ -33,6 +36,8 @@ struct Indexer {
     reports: Arc<Reports>,
     /// The indexes that are being built, each with the share that is done.
     builds: BTreeMap<String, f64>,
+    /// The first and the latest reading of those builds together.
+    readings: Option<[BuildReading; 2]>,
     /// The entry of the epoch log at the last step.
     position: Option<LogPosition>,
     /// When `builds` is updated next; `None` if nothing was built since the last update.
@@ -68,7 +73,8 @@ impl Job for Indexer {
 
     fn progress(&self) -> Option<String> {
         let (name, done) = self.builds.first_key_value()?;
-        Some(format!("{name} {:.0}%, indexes left: {}", done * 100.0, self.builds.len()))
+        let outlook = self.readings.map(|[first, last]| last.outlook_since(first)).unwrap_or_default();
+        Some(format!("{name} {:.0}%, indexes left: {}{outlook}", done * 100.0, self.builds.len()))
     }
 }
 
@@ -76,6 +82,7 @@ impl Indexer {
     /// Logs the builds that have begun or ended since the last call.
     fn log_builds(&mut self) {
         let mut before = std::mem::take(&mut self.builds);
+        let count = before.len();
         for LocalIndex { table, index, status } in self.reports.node.indexes() {
             let index = format!("{}.{}", table.keyspace, index.name);
             match (before.remove(&index), status.is_built) {
@@ -86,5 +93,14 @@ impl Indexer {
             self.builds.extend((!status.is_built).then_some((index, status.done)));
         }
         before.keys().for_each(|index| tracing::info!(%index, "index build has ended, because the index was dropped"));
+        let entries = self.reports.world.store.stats().index_entries_built.load(Ordering::Relaxed);
+        let now = BuildReading {
+            at_us: clock::monotonic_us(),
+            done: self.builds.values().sum::<f64>() / self.builds.len().max(1) as f64,
+            entries,
+        };
+        // Streaming and restores add rows that are not indexed.
+        let earlier = self.readings.filter(|[_, last]| count == self.builds.len() && last.done <= now.done);
+        self.readings = Some([earlier.map_or(now, |[first, _]| first), now]);
     }
 }

@@ -1,29 +1,32 @@
 //! A snapshot's checkpoints as a restore sees them: which are intact, and whether those are enough.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use starling_assembly::restore::Selection;
+use starling_assembly::restore::logged_parts::{self, Found, LoggedParts};
+use starling_assembly::restore::{Selection, TableChoice};
+use starling_assembly::stored_stamp;
 use starling_cluster::Metadata;
 use starling_ring::HostId;
 use starling_storage::model::TableId;
 use starling_storage::store::Store;
 
-use super::progress::Tracker;
-use super::reader::{Checkpoint, Failure, Reader, Wanted};
+use super::fetcher::{Failure, Fetcher};
+use super::reader::{Checkpoint, Reader, Wanted, scan};
 use crate::server::management::snapshots::wait_until_sealed;
 use crate::server::platform::archive::checkpoint::Contents;
-use crate::server::platform::archive::coverage;
 use crate::server::platform::archive::manifest::{MANIFEST_FILE, SnapshotId};
 use crate::server::platform::archive::source::Source;
-use crate::server::platform::world::World;
+use crate::server::platform::archive::{coverage, on_thread};
 
 /// The checkpoints of one snapshot.
 pub(super) struct Backup {
-    reader: Reader,
+    pub reader: Arc<Reader>,
     /// The checkpoints in which no damage was found so far.
     intact: Vec<(Checkpoint, Contents)>,
+    /// By the number of its checkpoint: the latest timestamp that a node has stored, and its unfinished batches.
+    stamps: BTreeMap<usize, u64>,
+    batches: BTreeMap<usize, Found>,
     /// What is wrong with each of the other checkpoints.
     pub damage: Vec<String>,
     /// Schema and members as of the snapshot. The schema has only the tables that the snapshot contains.
@@ -31,30 +34,34 @@ pub(super) struct Backup {
 }
 
 impl Backup {
-    /// Reads the manifests and the metadata of all checkpoints. With [`Wanted::Everything`] it verifies every file, and
-    /// keeps no download. Files are downloaded into `staging`.
-    pub async fn open(
-        source: Source,
-        staging: PathBuf,
-        world: Arc<World>,
-        tracker: Tracker,
-        wanted: &Wanted,
-        is_forced: bool,
-    ) -> Result<Backup, String> {
+    /// Reads the manifests and the metadata of all checkpoints, and the batches of the chosen tables. Without a choice it verifies every file, and
+    /// keeps no download.
+    pub async fn open(source: Source, reader: Arc<Reader>, choice: Option<TableChoice>) -> Result<Backup, String> {
         if let Source::Cluster { node, snapshot, .. } = &source {
-            wait_until_sealed(node, &world, snapshot).await;
+            wait_until_sealed(node, &reader.world, snapshot).await;
         }
-        let reader = Reader { source, staging, world, tracker, is_forced };
-        let (checkpoints, mut damage) = reader.list().await?;
+        let fetcher = Arc::new(Fetcher::new(source, reader.tracker.clone()));
+        let (checkpoints, mut damage) = reader.list(&fetcher).await?;
         check_manifests_agree(&checkpoints)?;
-        let mut intact = Vec::new();
-        for mut checkpoint in checkpoints {
-            let loaded = reader.load(&mut checkpoint, wanted).await.map(|(_, contents)| contents);
-            if matches!(wanted, Wanted::Everything) {
+        let (mut intact, mut stamps, mut batches) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        for checkpoint in checkpoints {
+            let inspected = inspect(&reader, &checkpoint, choice.clone()).await;
+            if choice.is_none() {
                 reader.delete_downloads().await;
             }
-            match loaded {
-                Ok(contents) => intact.push((checkpoint, contents)),
+            match inspected {
+                Ok((contents, stamp, mut found)) => {
+                    // The two copies of a batch share their memory.
+                    for (key, part) in &mut found {
+                        batches
+                            .values()
+                            .find_map(|earlier: &Found| earlier.get(key))
+                            .inspect(|same| part.clone_from(same));
+                    }
+                    stamps.insert(checkpoint.number, stamp);
+                    batches.insert(checkpoint.number, found);
+                    intact.push((checkpoint, contents));
+                }
                 Err(Failure::Damaged(what)) => damage.push(what),
                 Err(Failure::Interrupted(error)) => return Err(error),
             }
@@ -64,7 +71,7 @@ impl Backup {
                 true => format!(
                     "no snapshot in {}: expected a copy of one node's directory snapshots/NAME, or a directory with one \
                      such copy per node",
-                    reader.source.place()
+                    fetcher.source.place()
                 ),
                 false => format!("the snapshot has no intact checkpoint: {}", damage.join("; ")),
             });
@@ -76,31 +83,58 @@ impl Backup {
             Arc::make_mut(keyspace).tables.retain(|_, table| only.iter().any(|only| only.contains(&table.table.id)));
         }
         metadata.schema.keyspaces.retain(|_, keyspace| only.is_empty() || !keyspace.tables.is_empty());
-        Ok(Backup { reader, intact, damage, metadata })
+        Ok(Backup { reader, intact, stamps, batches, damage, metadata })
     }
 
-    /// Fetches and verifies the files that these tables need, and opens the checkpoints that are still intact.
-    pub async fn load(&mut self, tables: Vec<TableId>) -> Result<Vec<Store>, String> {
-        let wanted = Wanted::Tables(tables);
-        self.reader.check_space(self.intact.iter().map(|(checkpoint, _)| checkpoint), &wanted)?;
+    /// Opens the checkpoints that are still intact. Unless `is_verified`, it reads these tables once.
+    pub async fn load(&mut self, tables: Vec<TableId>, is_verified: bool) -> Result<Vec<Store>, String> {
+        let scanned = Wanted::Tables(if is_verified { Vec::new() } else { tables.clone() });
+        let (wanted, mut stores) = (Wanted::Tables(tables), Vec::new());
         let keyspaces = self.metadata.schema.keyspaces.values();
         let current: Vec<_> = keyspaces.flat_map(|keyspace| keyspace.stored_tables()).collect();
-        let mut stores = Vec::new();
-        for (mut checkpoint, contents) in std::mem::take(&mut self.intact) {
-            match self.reader.load(&mut checkpoint, &wanted).await {
-                Ok((store, _)) => {
+        for checkpoint in Vec::from_iter(self.intact().cloned()) {
+            let scanned = scanned.clone();
+            let read = move |store: Store, _| {
+                scan(&**store.engine(), &scanned).map(|()| store).map_err(|error| error.to_string())
+            };
+            match open_and(&self.reader, &checkpoint, &wanted, read).await {
+                Ok(store) => {
                     store.set_tables(&current, self.metadata.schema.next_table_id);
                     stores.push(store);
-                    self.intact.push((checkpoint, contents));
                 }
-                Err(Failure::Damaged(what)) => self.damage.push(what),
-                Err(Failure::Interrupted(error)) => return Err(error),
+                Err(failure) => self.skip(checkpoint.number, failure)?,
             }
         }
-        match stores.is_empty() {
-            true => Err(format!("the snapshot has no intact checkpoint: {}", self.damage.join("; "))),
-            false => Ok(stores),
+        Ok(stores)
+    }
+
+    /// Leaves out a checkpoint that has turned out to be damaged. Fails if the restore cannot go on.
+    pub fn skip(&mut self, number: usize, failure: Failure) -> Result<(), String> {
+        match failure {
+            Failure::Interrupted(error) => return Err(error),
+            Failure::Damaged(what) => {
+                self.damage.extend(self.intact.extract_if(.., |(one, _)| one.number == number).map(|_| what.clone()))
+            }
         }
+        match self.intact.is_empty() {
+            true => Err(format!("the snapshot has no intact checkpoint: {}", self.damage.join("; "))),
+            false => Ok(()),
+        }
+    }
+
+    pub fn intact(&self) -> impl Iterator<Item = &Checkpoint> {
+        self.intact.iter().map(|(checkpoint, _)| checkpoint)
+    }
+
+    /// The latest timestamp that the intact checkpoints record.
+    pub fn stamp(&self) -> u64 {
+        self.intact().map(|checkpoint| self.stamps[&checkpoint.number]).max().unwrap_or(0)
+    }
+
+    /// Takes out the batches of the intact checkpoints.
+    pub fn take_batches(&mut self) -> LoggedParts {
+        let mut batches = std::mem::take(&mut self.batches);
+        LoggedParts::new(self.intact().filter_map(|checkpoint| batches.remove(&checkpoint.number)))
     }
 
     /// Checks that the intact checkpoints contain every write to the selected tables that a quorum had acknowledged.
@@ -190,6 +224,38 @@ impl Backup {
         }
         notes
     }
+}
+
+/// Opens a checkpoint, and reads it on a thread that may wait.
+async fn open_and<T: Send + 'static>(
+    reader: &Reader,
+    checkpoint: &Checkpoint,
+    wanted: &Wanted,
+    read: impl FnOnce(Store, Contents) -> Result<T, String> + Send + 'static,
+) -> Result<T, Failure> {
+    let (store, contents) = reader.open(checkpoint, wanted).await?;
+    on_thread(move || read(store, contents))
+        .await
+        .map_err(Failure::Interrupted)?
+        .map_err(|error| checkpoint.failure(&error))
+}
+
+async fn inspect(
+    reader: &Reader,
+    checkpoint: &Checkpoint,
+    choice: Option<TableChoice>,
+) -> Result<(Contents, u64, Found), Failure> {
+    let wanted = if choice.is_some() { Wanted::Tables(Vec::new()) } else { Wanted::Everything };
+    let scanned = wanted.clone();
+    let read = move |store: Store, contents: Contents| {
+        scan(&**store.engine(), &scanned).map_err(|error| error.to_string())?;
+        // The caller reports a wrong choice.
+        let selection = choice
+            .and_then(|choice| Selection::of(&contents.metadata.schema, &TableChoice { into: None, ..choice }).ok());
+        let tables = selection.map(|selection| selection.table_ids()).unwrap_or_default();
+        Ok((contents, stored_stamp(&store), logged_parts::find(&store, &tables)?))
+    };
+    open_and(reader, checkpoint, &wanted, read).await
 }
 
 fn mixed(one: &str, other: &str) -> String {

@@ -12,8 +12,8 @@ use starling_storage::store::Store;
 
 use super::backup::Backup;
 use super::job::{CHANGES_DIRECTORY, Job};
-use super::reader::Wanted;
 use super::until::captured_table;
+use crate::server::platform::archive::on_thread;
 use crate::server::platform::archive::source::Source;
 
 /// Maximum number of attempts for a read of the log, and the pause before another attempt.
@@ -56,16 +56,16 @@ impl Job {
         saved: &Metadata,
         (table, stream): (&Table, &ChangeStream),
     ) -> Result<OpenLog, String> {
-        let (staging, nothing) = (self.world.disk.folder().join(CHANGES_DIRECTORY), Wanted::Tables(Vec::new()));
+        self.lease(&source);
         let mut later =
-            Backup::open(source, staging, self.world.clone(), self.tracker.clone(), &nothing, false).await?;
+            Backup::open(source, self.reader(CHANGES_DIRECTORY, false), Some(self.request.table_choice())).await?;
         if !later.has_table(stream.id()) {
             return Err(
                 "--changes-from needs a snapshot of all tables: a snapshot of some tables has no change streams".into(),
             );
         }
         check_same_stream(saved, &later.metadata, (table, stream))?;
-        let stores: Arc<[Store]> = later.load(vec![stream.id()]).await?.into();
+        let stores: Arc<[Store]> = later.load(vec![stream.id()], false).await?.into();
         let selection = Selection::of(&later.metadata.schema, &self.request.table_choice())?;
         self.check_coverage(&later, &selection)?;
         let is_covered = later.check_coverage(&selection).is_ok();
@@ -80,7 +80,8 @@ impl Job {
             Some(metadata.accepted_clocks.stamp_at_us(at_us).unsigned_abs())
         };
         let ends_at = stamp_after(self.node.settings().max_clock_skew.ms).unwrap_or(u64::MAX);
-        let (marks, read) = (ChangeLog::saved_idle_marks(stream.id(), ends_at, stores.iter())?, stores.clone());
+        let (id, marked, read) = (stream.id(), stores.clone(), stores.clone());
+        let marks = on_thread(move || ChangeLog::saved_idle_marks(id, ends_at, marked.iter())).await??;
         // Of the snapshots of some tables, only the snapshot of a DROP has a stream.
         let dropped_at = stamp_after(1).filter(|_| later.is_partial());
         // A backup keeps its blocks, however old they are.

@@ -1,18 +1,23 @@
-//! Restores a snapshot into a running cluster of any size, through the normal write path, or only verifies it.
+//! Restores a snapshot into a running cluster of any size, or only verifies it (docs/RESTORE.md).
 //!
 //! A snapshot consists of one checkpoint per node. The restore verifies the checkpoints, skips the damaged ones, and checks
 //! that the others are a majority of each range's replicas. It then reads them in step and merges them. A write that a
 //! quorum had acknowledged is in at least one checkpoint of any majority, so the merged data contains all such writes.
 
 mod backup;
+mod fetcher;
 mod job;
+mod lease;
 mod log_source;
 mod new_partitions;
 mod obstacles;
+mod parallel;
 mod progress;
 mod reader;
+mod remote;
 mod resume;
 mod roles;
+mod tables;
 mod undo;
 mod until;
 mod writer;
@@ -27,6 +32,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use starling_assembly::Node;
 use starling_assembly::restore::TableChoice;
+use starling_catalog::schema::Table;
 use starling_cluster::snapshots::check_location;
 use starling_ring::HostId;
 
@@ -38,6 +44,8 @@ use crate::server::platform::operations::OperationId;
 use crate::server::platform::refused::Refused;
 use crate::server::platform::world::World;
 use job::Job;
+pub use lease::{LEASE_MS, LEASE_PATH};
+pub use parallel::{TASK_PATH, Workers};
 use progress::Tracker;
 use resume::Unfinished;
 pub use until::Until;
@@ -46,6 +54,11 @@ pub use until::Until;
 const TABLES_PATIENCE: Duration = Duration::from_secs(20);
 /// Time limit for asking another node for its unfinished restores.
 const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A table of the snapshot, and the new table that receives its data.
+type TablePair = (Arc<Table>, Arc<Table>);
+/// The new tables that are incomplete, each with the cause.
+type Failures = Vec<(Arc<Table>, String)>;
 
 /// An operator's request to restore or verify a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,13 +118,20 @@ struct Begun {
 pub struct Restores {
     node: Arc<Node>,
     world: Arc<World>,
+    pub workers: Arc<Workers>,
     last_restore: Mutex<Option<Begun>>,
     last_verification: Mutex<Option<Begun>>,
 }
 
 impl Restores {
     pub fn new(node: Arc<Node>, world: Arc<World>) -> Self {
-        Restores { node, world, last_restore: Mutex::default(), last_verification: Mutex::default() }
+        Restores {
+            workers: Workers::new(node.clone(), world.clone()),
+            node,
+            world,
+            last_restore: Mutex::default(),
+            last_verification: Mutex::default(),
+        }
     }
 
     /// Progress of this node's current or most recent restore, as JSON for the admin API.
@@ -127,9 +147,12 @@ impl Restores {
     /// # Errors
     /// If another restore is running, or this restore has already failed.
     pub async fn begin(&self, request: RestoreRequest) -> Result<Value, Refused> {
-        let source = self.source(&request.folder, request.snapshot.as_ref())?;
-        let changes =
-            request.changes_from.as_ref().map(|(folder, name)| self.source(folder, name.as_ref())).transpose()?;
+        let source = source_of(&self.node, &self.world, &request.folder, request.snapshot.as_ref())?;
+        let changes = request
+            .changes_from
+            .as_ref()
+            .map(|(folder, name)| source_of(&self.node, &self.world, folder, name.as_ref()))
+            .transpose()?;
         let is_directory = matches!(source, Source::Directory(_));
         let Begun { id, tracker, .. } =
             self.start(&self.last_restore, "restore", request, |job| job.restore(source, changes))?;
@@ -149,7 +172,7 @@ impl Restores {
     /// # Errors
     /// If another verification is running.
     pub fn verify(&self, request: RestoreRequest) -> Result<Value, Refused> {
-        let source = self.source(&request.folder, request.snapshot.as_ref())?;
+        let source = source_of(&self.node, &self.world, &request.folder, request.snapshot.as_ref())?;
         let begun = self.start(&self.last_verification, "verify-snapshot", request, |job| job.verify(source))?;
         Ok(json!({ "operation": begun.id.to_string() }))
     }
@@ -182,24 +205,6 @@ impl Restores {
         None
     }
 
-    fn source(&self, folder: &Path, snapshot: Option<&String>) -> Result<Source, Refused> {
-        if let Some(name) = snapshot {
-            let (metadata, _) = snapshots::find(&self.node, name)?;
-            if metadata.format_version.number() < ASKING_SINCE_VERSION {
-                let error =
-                    "a snapshot can be read by name only when all nodes are upgraded: give a directory or a URL";
-                return Err(Refused::new(StatusCode::CONFLICT, error));
-            }
-            return Ok(self.world.snapshot_source(&self.node, name));
-        }
-        let location = folder.to_string_lossy();
-        if !location.contains("://") {
-            return Ok(Source::Directory(folder.to_owned()));
-        }
-        let archive = check_location(&location).and_then(|()| Archive::open(&location));
-        archive.map(Source::Archive).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))
-    }
-
     /// Starts `work`, unless the same request is running already: a command that was interrupted can follow it again.
     fn start<F: Future<Output = Result<(), String>> + Send + 'static>(
         &self,
@@ -221,7 +226,34 @@ impl Restores {
         let reported = tracker.clone();
         let id = self.world.operations.begin(self.node.host_id(), kind, move |_| reported.report());
         let (node, world) = (self.node.clone(), self.world.clone());
-        tracker.run(kind, work(Job { node, world, tracker: tracker.clone(), request: request.clone() }));
+        tracker.run(
+            kind,
+            work(Job {
+                node,
+                world,
+                workers: self.workers.clone(),
+                leases: Mutex::default(),
+                tracker: tracker.clone(),
+                request: request.clone(),
+            }),
+        );
         Ok(last.insert(Begun { request, id, tracker }).clone())
     }
+}
+
+fn source_of(node: &Arc<Node>, world: &World, folder: &Path, snapshot: Option<&String>) -> Result<Source, Refused> {
+    if let Some(name) = snapshot {
+        let (metadata, _) = snapshots::find(node, name)?;
+        if metadata.format_version.number() < ASKING_SINCE_VERSION {
+            let error = "a snapshot can be read by name only when all nodes are upgraded: give a directory or a URL";
+            return Err(Refused::new(StatusCode::CONFLICT, error));
+        }
+        return Ok(world.snapshot_source(node, name));
+    }
+    let location = folder.to_string_lossy();
+    if !location.contains("://") {
+        return Ok(Source::Directory(folder.to_owned()));
+    }
+    let archive = check_location(&location).and_then(|()| Archive::open(&location));
+    archive.map(Source::Archive).map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error))
 }

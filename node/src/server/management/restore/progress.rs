@@ -1,6 +1,7 @@
 //! The progress of one restore or verification.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -31,9 +32,33 @@ pub(super) struct Progress {
     /// The host ids of the members without an intact checkpoint.
     #[serde(skip)]
     pub missing: Vec<String>,
+    #[serde(skip)]
+    pub stage: Option<Stage>,
     /// `None` while the work is running.
     #[serde(skip)]
     pub outcome: Option<Result<(), String>>,
+}
+
+/// A part of a restore whose size is known.
+#[derive(Clone, Debug)]
+pub(super) struct Stage {
+    name: &'static str,
+    began: Instant,
+    total_bytes: u64,
+    pub done_bytes: u64,
+}
+
+impl Stage {
+    fn to_json(&self, elapsed: Duration) -> Value {
+        let (done_bytes, seconds) = (self.done_bytes.min(self.total_bytes) as f64, elapsed.as_secs_f64());
+        let rate = (done_bytes > 0.0 && seconds > 0.0).then_some(done_bytes / seconds);
+        json!({
+            "name": self.name,
+            "percent_done": (100.0 * done_bytes / self.total_bytes.max(1) as f64) as u64,
+            "bytes_per_second": rate.map(|rate| rate as u64),
+            "seconds_left": rate.map(|rate| ((self.total_bytes as f64 - done_bytes) / rate).ceil() as u64),
+        })
+    }
 }
 
 /// A shared [`Progress`].
@@ -43,6 +68,24 @@ pub(super) struct Tracker(Arc<watch::Sender<Progress>>);
 impl Tracker {
     pub fn update(&self, change: impl FnOnce(&mut Progress)) {
         self.0.send_modify(change);
+    }
+
+    pub fn note(&self, note: String) {
+        self.update(|progress| progress.notes.push(note));
+    }
+
+    pub fn count(&self, partitions: u64, bytes: u64, ends_table: bool) {
+        self.update(|progress| {
+            progress.partitions += partitions;
+            progress.bytes += bytes;
+            progress.tables_done += usize::from(ends_table);
+        });
+    }
+
+    pub fn begin_stage(&self, name: &'static str, total_bytes: u64) {
+        self.update(|progress| {
+            progress.stage = Some(Stage { name, began: Instant::now(), total_bytes, done_bytes: 0 })
+        });
     }
 
     pub fn get(&self) -> Progress {
@@ -63,7 +106,7 @@ impl Tracker {
                 Ok(()) => tracing::info!("{kind} has succeeded"),
                 Err(error) => tracing::error!("{kind} has failed: {error}"),
             }
-            tracker.update(|progress| progress.outcome = Some(outcome));
+            tracker.update(|progress| (progress.outcome, progress.stage) = (Some(outcome), None));
         });
     }
 
@@ -80,7 +123,9 @@ impl Tracker {
             Some(Ok(())) => Outcome::Done,
             Some(Err(error)) => Outcome::Failed(error.clone()),
         };
-        Report { outcome, progress: json!(progress) }
+        let mut json = json!(progress);
+        json["stage"] = progress.stage.map(|stage| stage.to_json(stage.began.elapsed())).into();
+        Report { outcome, progress: json }
     }
 
     /// The response of `GET /v1/restore`.
@@ -98,6 +143,19 @@ impl Tracker {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stage_has_a_rate_once_it_has_advanced() {
+        let after = |done_bytes| {
+            Stage { name: "restoring", began: Instant::now(), total_bytes: 1_000, done_bytes }
+                .to_json(Duration::from_secs(5))
+        };
+        assert_eq!(
+            after(250),
+            json!({ "name": "restoring", "percent_done": 25, "bytes_per_second": 50, "seconds_left": 15 })
+        );
+        assert!(after(0)["seconds_left"].is_null() && after(2_000)["seconds_left"] == 0);
+    }
 
     #[tokio::test]
     async fn a_panic_ends_the_work_as_failed() {

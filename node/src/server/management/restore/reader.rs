@@ -1,33 +1,31 @@
-//! Downloads, verifies and opens single checkpoints.
+//! Lists, verifies and opens checkpoints. It downloads their logs and small files, and leaves the other files [where they are](super::remote).
 
-use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, OnceLock};
 
 use starling_assembly::LAST_COPY_PREFIX;
 use starling_storage::engine::{CopyMode, Engine, EngineError, Space};
 use starling_storage::key;
 use starling_storage::model::TableId;
 use starling_storage::store::Store;
+use tokio::runtime::Handle;
 
+use super::fetcher::{FIRST_PATIENCE, Failure, Fetcher, PATIENCE};
 use super::progress::Tracker;
+use super::remote::{ChunkCache, RemoteCheckpoint};
 use crate::server::platform::archive::checkpoint::{self, Contents};
 use crate::server::platform::archive::manifest::{
     CURRENT_FILE, MANIFEST_FILE, MARKER_FILE, Manifest, ManifestFile, SnapshotId, file_names, no_manifest, sha256_of,
 };
-use crate::server::platform::archive::on_thread;
-use crate::server::platform::archive::source::Source;
+use crate::server::platform::archive::{is_data_file, on_thread};
 use crate::server::platform::world::World;
 
-/// How long a failing request is retried. The first request gives up sooner, because the location may simply be wrong.
-const PATIENCE: Duration = Duration::from_secs(120);
-const FIRST_PATIENCE: Duration = Duration::from_secs(20);
-/// The shortest and the longest pause before a retry.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// So many bytes of a checkpoint's smallest data files are downloaded whole, which saves many short requests.
+const SMALL_FILES_BYTES: u64 = 16 << 20;
+/// The downloads of so many checkpoints stay on the disk.
+const KEPT_DOWNLOADS_MAX: usize = 6;
 
 /// The data of a checkpoint that is to be read.
 #[derive(Clone)]
@@ -46,25 +44,23 @@ impl Wanted {
     }
 }
 
-/// Why a checkpoint cannot be loaded.
-pub(super) enum Failure {
-    /// The checkpoint is unusable. The message names the file.
-    Damaged(String),
-    /// The source or this node has failed. That says nothing about the checkpoint.
-    Interrupted(String),
-}
-
 /// One node's checkpoint.
+#[derive(Clone)]
 pub(super) struct Checkpoint {
-    name: String,
+    pub fetcher: Arc<Fetcher>,
+    /// Its place in the coordinator's list, and its name in the source.
+    pub number: usize,
+    pub name: String,
     /// The checkpoint's path or URL, for messages.
     pub label: String,
     /// `None` for a plain copy of an earlier release's checkpoint, and for a node's last copy.
-    pub manifest: Option<Manifest>,
+    pub manifest: Option<Arc<Manifest>>,
+    /// The checksum of the manifest.
+    pub fingerprint: String,
     /// The local directory that has the files, or that they are downloaded into.
     directory: PathBuf,
     is_remote: bool,
-    verified: BTreeSet<String>,
+    interruption: Arc<OnceLock<String>>,
 }
 
 impl Checkpoint {
@@ -76,29 +72,97 @@ impl Checkpoint {
         is_last_copy(&self.directory)
     }
 
-    fn unverified<'a>(&'a self, wanted: &'a Wanted) -> impl Iterator<Item = &'a ManifestFile> {
-        let files = self.manifest.iter().flat_map(|manifest| &manifest.files);
-        files.filter(|file| wanted.includes(file) && !self.verified.contains(&file.name))
+    pub fn files(&self) -> impl Iterator<Item = &ManifestFile> {
+        self.manifest.iter().flat_map(|manifest| &manifest.files)
+    }
+
+    /// The files that are compared with the manifest. Of the other files, only the blocks that are read are verified.
+    fn whole_files(&self, wanted: &Wanted) -> Vec<&ManifestFile> {
+        let (mut files, mut sum_bytes) = (Vec::from_iter(self.files().filter(|file| wanted.includes(file))), 0);
+        if matches!(wanted, Wanted::Tables(_)) && self.snapshot().is_some() {
+            files.sort_by_key(|file| (is_data_file(&file.name), file.bytes));
+            files.retain(|file| {
+                sum_bytes = if is_data_file(&file.name) { file.bytes.saturating_add(sum_bytes) } else { 0 };
+                sum_bytes <= SMALL_FILES_BYTES
+            });
+        }
+        files
+    }
+
+    /// Whether reads of these tables may have to ask the source.
+    pub fn has_remote_reads(&self, tables: &[TableId]) -> bool {
+        self.is_remote
+            && self.whole_files(&Wanted::Tables(tables.to_vec())).len()
+                < self.files().filter(|file| file.is_needed_for(tables)).count()
+    }
+
+    /// Why the source has failed, if it has.
+    pub fn interruption(&self) -> Option<&String> {
+        self.interruption.get()
+    }
+
+    /// Classifies an error of a read of this checkpoint.
+    pub fn failure(&self, error: &str) -> Failure {
+        let damaged = || {
+            Failure::Damaged(format!(
+                "{}: {}",
+                self.label,
+                error.replace(&self.directory.display().to_string(), &self.label)
+            ))
+        };
+        self.interruption().cloned().map_or_else(damaged, Failure::Interrupted)
     }
 }
 
 pub(super) struct Reader {
-    pub source: Source,
     /// The directory for downloads.
-    pub staging: PathBuf,
+    staging: PathBuf,
     pub world: Arc<World>,
     pub tracker: Tracker,
     /// Accept an earlier release's checkpoint whose log ends within a record.
-    pub is_forced: bool,
+    is_forced: bool,
+    cache: Arc<ChunkCache>,
+    /// The downloads that may be deleted, oldest first. It is locked while a checkpoint is being opened.
+    downloads: tokio::sync::Mutex<Vec<PathBuf>>,
 }
 
 impl Reader {
+    pub fn new(staging: PathBuf, world: Arc<World>, tracker: Tracker, is_forced: bool) -> Arc<Self> {
+        Arc::new(Reader { staging, world, tracker, is_forced, cache: Arc::default(), downloads: Default::default() })
+    }
+
+    pub fn checkpoint(
+        &self,
+        fetcher: Arc<Fetcher>,
+        number: usize,
+        name: String,
+        manifest: Option<Manifest>,
+    ) -> Result<Checkpoint, String> {
+        let (label, local) = (fetcher.source.label(&name), fetcher.source.local_directory(&name));
+        let (encoded, is_remote) =
+            (manifest.as_ref().map(Manifest::encode).transpose()?.unwrap_or_default(), local.is_none());
+        // A download is resumed only for exactly the same manifest.
+        let directory = local.unwrap_or_else(|| self.staging.join(sha256_of(&[name.as_bytes(), &encoded].concat())));
+        let (manifest, fingerprint) = (manifest.map(Arc::new), sha256_of(&encoded));
+        Ok(Checkpoint {
+            fetcher,
+            number,
+            name,
+            label,
+            manifest,
+            fingerprint,
+            directory,
+            is_remote,
+            interruption: Arc::default(),
+        })
+    }
+
     /// Reads the manifests. Returns the checkpoints, and what is wrong with the checkpoints that have no usable manifest.
-    pub async fn list(&self) -> Result<(Vec<Checkpoint>, Vec<String>), String> {
+    pub async fn list(&self, fetcher: &Arc<Fetcher>) -> Result<(Vec<Checkpoint>, Vec<String>), String> {
         let (mut checkpoints, mut damage) = (Vec::new(), Vec::new());
-        for name in self.retry(FIRST_PATIENCE, || self.source.list()).await? {
-            let (label, local) = (self.source.label(&name), self.source.local_directory(&name));
-            let manifest = match self.retry(PATIENCE, || self.source.manifest(&name)).await? {
+        for name in fetcher.retry(FIRST_PATIENCE, || fetcher.source.list()).await? {
+            let (label, local) = (fetcher.source.label(&name), fetcher.source.local_directory(&name));
+            let manifest = match fetcher.retry(PATIENCE, || fetcher.source.manifest(&name)).await? {
                 Ok(manifest) => manifest,
                 Err(what) => {
                     damage.push(what);
@@ -106,8 +170,8 @@ impl Reader {
                 }
             };
             if manifest.as_ref().and_then(Manifest::snapshot).is_none() && !local.as_deref().is_some_and(is_last_copy) {
-                let is_new = self.retry(PATIENCE, || self.source.size(&name, MARKER_FILE)).await?.is_some();
-                let has_data = self.retry(PATIENCE, || self.source.size(&name, CURRENT_FILE)).await?.is_some();
+                let is_new = fetcher.retry(PATIENCE, || fetcher.source.size(&name, MARKER_FILE)).await?.is_some();
+                let has_data = fetcher.retry(PATIENCE, || fetcher.source.size(&name, CURRENT_FILE)).await?.is_some();
                 if manifest.is_some() && is_new {
                     damage.push(format!("{label}/{MANIFEST_FILE} belongs to an older backup"));
                     continue;
@@ -118,12 +182,7 @@ impl Reader {
                     continue;
                 }
             }
-            // A download is resumed only for exactly the same manifest.
-            let encoded = manifest.as_ref().map(Manifest::encode).transpose()?.unwrap_or_default();
-            let is_remote = local.is_none();
-            let directory =
-                local.unwrap_or_else(|| self.staging.join(sha256_of(&[name.as_bytes(), &encoded].concat())));
-            checkpoints.push(Checkpoint { name, label, manifest, directory, is_remote, verified: BTreeSet::new() });
+            checkpoints.push(self.checkpoint(fetcher.clone(), checkpoints.len(), name, manifest)?);
         }
         // Without checksums, a file of an earlier attempt cannot be trusted.
         let resumable = checkpoints.iter().filter(|checkpoint| checkpoint.snapshot().is_some());
@@ -138,12 +197,10 @@ impl Reader {
     }
 
     /// Checks that the files that remain to be downloaded fit on this node's disk.
-    pub fn check_space<'a>(&self, all: impl Iterator<Item = &'a Checkpoint>, wanted: &Wanted) -> Result<(), String> {
-        let mut needed_bytes = 0u64;
-        for checkpoint in all.filter(|checkpoint| checkpoint.is_remote) {
-            let absent = checkpoint.unverified(wanted).filter(|file| !checkpoint.directory.join(&file.name).exists());
-            needed_bytes = absent.fold(needed_bytes, |sum, file| sum.saturating_add(file.bytes));
-        }
+    fn check_space(&self, checkpoint: &Checkpoint, files: &[&ManifestFile]) -> Result<(), String> {
+        let absent =
+            files.iter().filter(|file| checkpoint.is_remote && !checkpoint.directory.join(&file.name).exists());
+        let needed_bytes = absent.fold(0, |sum, file| file.bytes.saturating_add(sum));
         self.world.disk.adjust(&**self.world.store.engine());
         let spare_bytes = self.world.disk.spare_bytes();
         if needed_bytes <= spare_bytes {
@@ -155,17 +212,28 @@ impl Reader {
         ))
     }
 
-    /// Fetches and verifies the wanted files, opens the checkpoint, and reads the wanted data once.
-    pub async fn load(&self, checkpoint: &mut Checkpoint, wanted: &Wanted) -> Result<(Store, Contents), Failure> {
-        self.check_space([&*checkpoint].into_iter(), wanted).map_err(Failure::Interrupted)?;
-        for file in checkpoint.unverified(wanted).cloned().collect::<Vec<_>>() {
-            self.tracker.update(|progress| progress.table = format!("checking {}/{}", checkpoint.label, file.name));
+    /// Fetches and verifies the files that opening needs, and opens the checkpoint.
+    pub async fn open(&self, checkpoint: &Checkpoint, wanted: &Wanted) -> Result<(Store, Contents), Failure> {
+        let (mut downloads, files) = (self.downloads.lock().await, checkpoint.whole_files(wanted));
+        let remote = (checkpoint.is_remote && checkpoint.snapshot().is_some()).then(|| self.remote(checkpoint, wanted));
+        downloads.retain(|directory| *directory != checkpoint.directory);
+        downloads.extend(remote.is_some().then(|| checkpoint.directory.clone()));
+        if downloads.len() > KEPT_DOWNLOADS_MAX {
+            // If that checkpoint is still open, it reads these files from the source too.
+            delete_downloads(downloads.remove(0)).await;
+        }
+        self.check_space(checkpoint, &files).map_err(Failure::Interrupted)?;
+        for file in files {
+            self.tracker.update(|progress| {
+                if progress.names.is_empty() {
+                    progress.table = format!("checking {}/{}", checkpoint.label, file.name);
+                }
+            });
             match checkpoint.is_remote {
-                true => self.fetch(checkpoint, &file).await?,
-                false => verify(&file, checkpoint.directory.join(&file.name), &checkpoint.label).await?,
+                true => fetch(checkpoint, file).await?,
+                false => verify(file, checkpoint.directory.join(&file.name), &checkpoint.label).await?,
             }
             self.tracker.update(|progress| progress.checked_bytes += file.bytes);
-            checkpoint.verified.insert(file.name);
         }
         let mode = match (&checkpoint.manifest, checkpoint.snapshot()) {
             (_, Some(_)) => Some(CopyMode::Partial),
@@ -173,85 +241,80 @@ impl Reader {
             (None, _) if !self.is_forced => Some(CopyMode::Strict),
             _ => None,
         };
-        let (engine, wanted) = (self.world.store.engine().clone(), wanted.clone());
-        let (directory, manifest, label) =
-            (checkpoint.directory.clone(), checkpoint.manifest.clone(), checkpoint.label.clone());
+        let (engine, checkpoint) = (self.world.store.engine().clone(), checkpoint.clone());
         let open = move || {
-            check_logs(&directory, manifest.as_ref())?;
-            let engine =
-                mode.map_or_else(|| engine.open_copy(&directory), |mode| engine.open_copy_as(&directory, mode));
-            let engine = engine.and_then(|engine| scan(&*engine, &wanted).map(|()| engine));
-            let opened = engine.map_err(|error| error.to_string()).and_then(checkpoint::open);
-            opened.map_err(|error| format!("{label}: {}", error.replace(&directory.display().to_string(), &label)))
-        };
-        on_thread(open).await.map_err(Failure::Interrupted)?.map_err(Failure::Damaged)
-    }
-
-    /// Downloads a file. Continues where an earlier attempt has stopped.
-    async fn fetch(&self, checkpoint: &Checkpoint, file: &ManifestFile) -> Result<(), Failure> {
-        let (path, label) = (checkpoint.directory.join(&file.name), &checkpoint.label);
-        if path.exists() && verify(file, path.clone(), label).await.is_ok() {
-            return Ok(());
-        }
-        let size = self.retry(PATIENCE, || self.source.size(&checkpoint.name, &file.name)).await;
-        file.check_size(size.map_err(Failure::Interrupted)?, label).map_err(Failure::Damaged)?;
-        let partial = checkpoint.directory.join(format!("{}.partial", file.name));
-        let local = |error: std::io::Error| Failure::Interrupted(format!("{}: {error}", partial.display()));
-        // The cause of a first mismatch may be the earlier attempt or the transfer, and not the backup.
-        let mut verified = Ok(());
-        for _ in 0..2 {
-            self.download(checkpoint, file, &partial).await.map_err(Failure::Interrupted)?;
-            verified = verify(file, partial.clone(), label).await;
-            match verified {
-                Ok(()) => return fs::rename(&partial, &path).map_err(local),
-                Err(_) => fs::remove_file(&partial).map_err(local)?,
-            }
-        }
-        verified
-    }
-
-    async fn download(&self, checkpoint: &Checkpoint, file: &ManifestFile, into: &Path) -> Result<(), String> {
-        let local = |error: std::io::Error| format!("{}: {error}", into.display());
-        fs::create_dir_all(&checkpoint.directory).map_err(local)?;
-        let output = Arc::new(OpenOptions::new().create(true).append(true).open(into).map_err(local)?);
-        let mut at = output.metadata().map_err(local)?.len();
-        while at < file.bytes {
-            let chunk = self.retry(PATIENCE, || self.source.read(&checkpoint.name, &file.name, at..file.bytes)).await;
-            let chunk =
-                chunk.map_err(|error| format!("cannot download {}/{}: {error}", checkpoint.label, file.name))?;
-            at += chunk.len() as u64;
-            self.tracker.update(|progress| progress.downloaded_bytes += chunk.len() as u64);
-            let output = output.clone();
-            let written = tokio::task::spawn_blocking(move || (&*output).write_all(&chunk)).await;
-            written.map_err(|error| error.to_string())?.map_err(local)?;
-        }
-        Ok(())
-    }
-
-    /// Repeats a request to the source until it succeeds, for at most `patience`. A local directory is asked only once.
-    async fn retry<T, F>(&self, patience: Duration, request: impl Fn() -> F) -> Result<T, String>
-    where
-        F: Future<Output = Result<T, String>>,
-    {
-        let (began, mut backoff) = (Instant::now(), BACKOFF_MIN);
-        loop {
-            let error = match request().await {
-                Err(error) if began.elapsed() < patience && !matches!(self.source, Source::Directory(_)) => error,
-                outcome => {
-                    self.tracker.update(|progress| progress.retrying = None);
-                    return outcome;
-                }
+            let directory = &checkpoint.directory;
+            check_logs(directory, checkpoint.manifest.as_deref()).map_err(Failure::Damaged)?;
+            let engine = match (engine.row_files().zip(remote), mode) {
+                (Some((files, remote)), _) => files.open_remote(directory, Arc::new(remote)),
+                (None, Some(mode)) => engine.open_copy_as(directory, mode),
+                (None, None) => engine.open_copy(directory),
             };
-            tracing::warn!("cannot read the snapshot, will retry: {error}");
-            self.tracker.update(|progress| progress.retrying = Some(error));
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            engine
+                .map_err(|error| error.to_string())
+                .and_then(checkpoint::open)
+                .map_err(|error| checkpoint.failure(&error))
+        };
+        on_thread(open).await.map_err(Failure::Interrupted)?
+    }
+
+    fn remote(&self, checkpoint: &Checkpoint, wanted: &Wanted) -> RemoteCheckpoint {
+        let Checkpoint { fetcher, number, name, interruption, .. } = checkpoint.clone();
+        let files = checkpoint.files().filter(|file| is_data_file(&file.name) && wanted.includes(file));
+        let files = files.map(|file| (file.name.clone(), file.clone())).collect();
+        RemoteCheckpoint {
+            fetcher,
+            cache: self.cache.clone(),
+            runtime: Handle::current(),
+            number,
+            name,
+            files,
+            interruption,
         }
     }
 
     pub async fn delete_downloads(&self) {
+        let _downloads = self.downloads.lock().await;
         delete_downloads(self.staging.clone()).await;
     }
+}
+
+/// Downloads a file. Continues where an earlier attempt has stopped.
+async fn fetch(checkpoint: &Checkpoint, file: &ManifestFile) -> Result<(), Failure> {
+    let (path, Checkpoint { label, fetcher, .. }) = (checkpoint.directory.join(&file.name), checkpoint);
+    if path.exists() && verify(file, path.clone(), label).await.is_ok() {
+        return Ok(());
+    }
+    let size = fetcher.retry(PATIENCE, || fetcher.source.size(&checkpoint.name, &file.name)).await;
+    file.check_size(size.map_err(Failure::Interrupted)?, label).map_err(Failure::Damaged)?;
+    let partial = checkpoint.directory.join(format!("{}.partial", file.name));
+    let local = |error: std::io::Error| Failure::Interrupted(format!("{}: {error}", partial.display()));
+    // The cause of a first mismatch may be the earlier attempt or the transfer, and not the backup.
+    let mut verified = Ok(());
+    for _ in 0..2 {
+        download(checkpoint, file, &partial).await?;
+        verified = verify(file, partial.clone(), label).await;
+        match verified {
+            Ok(()) => return fs::rename(&partial, &path).map_err(local),
+            Err(_) => fs::remove_file(&partial).map_err(local)?,
+        }
+    }
+    verified
+}
+
+async fn download(checkpoint: &Checkpoint, file: &ManifestFile, into: &Path) -> Result<(), Failure> {
+    let local = |error: std::io::Error| Failure::Interrupted(format!("{}: {error}", into.display()));
+    fs::create_dir_all(&checkpoint.directory).map_err(local)?;
+    let output = Arc::new(OpenOptions::new().create(true).append(true).open(into).map_err(local)?);
+    let mut at = output.metadata().map_err(local)?.len();
+    while at < file.bytes {
+        let chunk = checkpoint.fetcher.read_some(&checkpoint.name, file, at..file.bytes).await?;
+        at += chunk.len() as u64;
+        let output = output.clone();
+        let written = tokio::task::spawn_blocking(move || (&*output).write_all(&chunk)).await;
+        written.map_err(|error| local(error.into()))?.map_err(local)?;
+    }
+    Ok(())
 }
 
 fn is_last_copy(directory: &Path) -> bool {
@@ -264,7 +327,7 @@ pub(super) async fn delete_downloads(staging: PathBuf) {
     }
 }
 
-fn delete(directory: &Path) {
+pub(super) fn delete(directory: &Path) {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             tracing::warn!("cannot delete the download {}: {error}", directory.display());
@@ -289,7 +352,7 @@ fn check_logs(directory: &Path, manifest: Option<&Manifest>) -> Result<(), Strin
 
 /// Reads all wanted keys, which makes RocksDB verify its block checksums. This finds damage that is older than the
 /// manifest, and damage in a backup that has no checksums.
-fn scan(engine: &dyn Engine, wanted: &Wanted) -> Result<(), EngineError> {
+pub(super) fn scan(engine: &dyn Engine, wanted: &Wanted) -> Result<(), EngineError> {
     let (spaces, ranges) = match wanted {
         Wanted::Tables(tables) => {
             (&[Space::Rows, Space::Headers][..], tables.iter().map(|id| key::whole_table(*id)).collect())

@@ -1,12 +1,13 @@
 //! Records how far each restore has come, so that the same request can continue it after a failure or a restart.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use starling_assembly::restore::is_created_by;
-use starling_catalog::schema::Schema;
-use starling_ring::Token;
+use starling_catalog::schema::{Schema, Table};
+use starling_ring::{HostId, Token};
 use starling_storage::model::Position;
 use starling_storage::store::Store;
 use uuid::Uuid;
@@ -15,9 +16,11 @@ use uuid::Uuid;
 const UNFINISHED_KEY: &[u8] = b"restore/unfinished";
 /// Number of unfinished restores that a node remembers. The tables of a forgotten restore have to be dropped.
 const UNFINISHED_MAX: usize = 16;
+/// Interval at which the progress is recorded. A resumed restore repeats the work since then.
+pub(super) const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A restore that has begun on this node, and has not succeeded yet.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Unfinished {
     /// The source and the tables that the operator has asked for.
     pub request: String,
@@ -27,6 +30,9 @@ pub(super) struct Unfinished {
     pub uuid: Uuid,
     /// By the id of the created table.
     pub tables: BTreeMap<u32, TableProgress>,
+    /// The damage that surveys have found, by the checkpoint's fingerprint. A resumed survey does not read the restored ranges again.
+    #[serde(default)]
+    pub damage: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -39,6 +45,12 @@ pub(super) struct TableProgress {
     /// Whether the written data includes the parts of logged batches. Release 3 wrote those parts after the table.
     #[serde(default)]
     has_logged_parts: bool,
+    /// The tokens that a quorum has ingested. A table that is restored by writes has a position instead.
+    #[serde(default)]
+    pub ranges: Vec<(Token, Token)>,
+    /// The replicas that may lack some of those tokens.
+    #[serde(default)]
+    pub lagging: BTreeSet<HostId>,
     /// Token, partition key and clustering key up to which all writes are acknowledged.
     position: Option<(Token, Vec<u8>, Option<Vec<u8>>)>,
 }
@@ -51,6 +63,11 @@ impl TableProgress {
     /// Whether a restore can continue from here. Otherwise it writes the table again.
     pub fn is_valid_for(&self, incarnation: u32) -> bool {
         self.incarnation == incarnation && self.has_logged_parts
+    }
+
+    /// All tokens up to this one are ingested.
+    pub fn restored_up_to(&self) -> Token {
+        self.ranges.first().filter(|(start, _)| *start == Token::MIN).map_or(Token::MIN, |(_, end)| *end)
     }
 
     pub fn position(&self) -> Option<Position> {
@@ -71,6 +88,11 @@ impl Unfinished {
             return Ok(Vec::new());
         };
         serde_json::from_slice(&json).map_err(|error| format!("the record of unfinished restores is damaged: {error}"))
+    }
+
+    pub fn progress_of(&self, target: &Table) -> TableProgress {
+        let recorded = self.tables.get(&target.table.id.0).filter(|table| table.is_valid_for(target.table.incarnation));
+        recorded.cloned().unwrap_or_else(|| TableProgress::new(target.table.incarnation))
     }
 
     /// Whether any table that this restore has created still exists.

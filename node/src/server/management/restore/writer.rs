@@ -1,4 +1,4 @@
-//! Writes the data in a snapshot's checkpoints to the replicas that own it now.
+//! Sends restored data through the write path: replayed changes, and the tables that the replicas cannot ingest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,16 +17,15 @@ use starling_storage::walk::TableWalk;
 
 use super::new_partitions::NewPartitions;
 use super::progress::Tracker;
-use super::resume::{TableProgress, Unfinished};
+use super::resume::{RECORD_INTERVAL, TableProgress, Unfinished};
 use super::until::Rewind;
+use super::{Failures, TablePair};
 
 /// Maximum number of writes in flight. A higher value restores faster, but leaves less capacity for clients. Sensible
 /// range: 16 to 1,024.
 const IN_FLIGHT_MAX: usize = 128;
 /// Larger partitions and rows are split into mutations of this size, in bytes.
 const MUTATION_BYTES_MAX: usize = 512 << 10;
-/// Interval at which the progress is recorded. A resumed restore repeats the writes since then.
-const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of attempts per write, and the delay before a retry.
 const ATTEMPTS_MAX: u32 = 40;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -72,34 +71,33 @@ impl<'a> Writer<'a> {
         Writer { node, store, tracker, record, pending: Arc::default(), next_number: 0 }
     }
 
-    /// Writes these tables. Each pair is a table of the snapshot and the new table that receives its data. If a table
-    /// fails, the later tables are still written, and the error names every table that is incomplete.
-    pub fn write_all(mut self, checkpoints: &[Store], tables: &[(Arc<Table>, Arc<Table>)]) -> Result<(), String> {
-        let mut failures = Vec::new();
+    /// Writes these tables. If a table fails, the later tables are still written.
+    pub fn write_all(mut self, checkpoints: &[Store], tables: &[TablePair]) -> Failures {
+        let mut failures = Failures::new();
         for (source, target) in tables {
-            let name = format!("{}.{}", target.keyspace, target.name);
-            self.tracker.update(|progress| progress.table.clone_from(&name));
+            self.tracker.update(|progress| progress.table = format!("{}.{}", target.keyspace, target.name));
             // Late responses to the writes of a failed table must not count for this table.
             self.pending = Arc::default();
             match self.write_table(checkpoints, source, target) {
-                Ok(()) => self.tracker.update(|progress| progress.tables_done += 1),
-                Err(error) => failures.push(format!("{name}: {error}")),
+                Ok(()) => self.tracker.count(0, 0, true),
+                Err(error) => failures.push((target.clone(), error)),
             }
         }
-        if failures.is_empty() {
-            return Ok(());
-        }
-        let (done, all) = (tables.len() - failures.len(), tables.len());
-        Err(format!("{done} of {all} tables are restored, and these are incomplete: {}", failures.join("; ")))
+        failures
     }
 
-    /// Writes a table as it was at a point in time: the snapshot's rows, and then the changes. A resumed restore repeats all changes.
-    pub fn write_until(mut self, checkpoints: &[Store], rewind: &Rewind, target: &Arc<Table>) -> Result<(), String> {
-        self.tracker.update(|progress| progress.table = format!("{}.{}", target.keyspace, target.name));
-        if !rewind.point.is_truncated {
-            self.write_table(checkpoints, &rewind.source, target)?;
-        }
-        let (mut changes, mut new) = (0u64, NewPartitions::default());
+    /// Writes the changes from the snapshot up to a point in time. A resumed restore repeats all changes.
+    pub fn replay(
+        mut self,
+        checkpoints: &[Store],
+        rewind: &Rewind,
+        target: &Arc<Table>,
+        mut new: NewPartitions,
+    ) -> Result<(), String> {
+        self.tracker.update(|progress| {
+            (progress.table, progress.tables_done) = (format!("{}.{}", target.keyspace, target.name), 0)
+        });
+        let mut changes = 0u64;
         let saved = if rewind.point.is_truncated { &[] } else { checkpoints };
         rewind.point.replay(&rewind.log, |partition| {
             changes += 1;
@@ -126,7 +124,11 @@ impl<'a> Writer<'a> {
     ) -> Result<(), String> {
         let (now_s, mut last_key) = (self.node.clock().now_us() / 1_000_000, None);
         rewind.point.undo((checkpoints, &rewind.log), (target, now_s), stamps, |partition| {
-            self.count(last_key.replace(partition.key.clone()).is_none_or(|last| last != partition.key).into(), 0);
+            self.tracker.count(
+                last_key.replace(partition.key.clone()).is_none_or(|last| last != partition.key).into(),
+                0,
+                false,
+            );
             self.write_change(partition, target)
         })?;
         last_key
@@ -142,16 +144,16 @@ impl<'a> Writer<'a> {
         for piece in split(partition, MUTATION_BYTES_MAX) {
             self.wait_for(IN_FLIGHT_MAX - 1, target)?;
             let size_bytes = self.write(piece, 1, target);
-            self.count(0, size_bytes);
+            self.tracker.count(0, size_bytes, false);
         }
         Ok(())
     }
 
     fn write_table(&mut self, checkpoints: &[Store], source: &Table, target: &Arc<Table>) -> Result<(), String> {
         let TableRef { id, incarnation } = target.table;
-        let recorded = self.record.tables.get(&id.0).filter(|table| table.is_valid_for(incarnation));
-        let mut table = recorded.cloned().unwrap_or_else(|| TableProgress::new(incarnation));
-        self.count(table.partitions, table.bytes);
+        let recorded = Some(self.record.progress_of(target)).filter(|table| table.ranges.is_empty());
+        let mut table = recorded.unwrap_or_else(|| TableProgress::new(incarnation));
+        self.tracker.count(table.partitions, table.bytes, false);
         let (mut reader, mut walk) = (TableReader::new(checkpoints, source)?, TableWalk::whole(table.position()));
         let mut recorded_at = None::<Instant>;
         while !table.is_done {
@@ -168,7 +170,7 @@ impl<'a> Writer<'a> {
                 }
                 table.partitions += u64::from(is_new);
                 table.bytes += size_bytes;
-                self.count(u64::from(is_new), size_bytes);
+                self.tracker.count(u64::from(is_new), size_bytes, false);
             }
             table.advance_to(walk.position());
             if table.is_done || recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
@@ -179,13 +181,6 @@ impl<'a> Writer<'a> {
             }
         }
         Ok(())
-    }
-
-    fn count(&self, partitions: u64, bytes: u64) {
-        self.tracker.update(|progress| {
-            progress.partitions += partitions;
-            progress.bytes += bytes;
-        });
     }
 
     /// Waits until at most `in_flight_max` writes are in flight, and retries the writes that have failed.

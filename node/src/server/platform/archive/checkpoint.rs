@@ -28,7 +28,12 @@ pub struct Contents {
 /// Reads the contents of a checkpoint's engine.
 pub fn open(engine: Arc<dyn Engine>) -> Result<(Store, Contents), String> {
     let text = |error: StoreError| error.to_string();
-    let store = Store::open(engine, StoreSettings { is_read_only: true, ..StoreSettings::default() }).map_err(text)?;
+    // Scans need no filter of headers, and a large filter takes long to fill.
+    let store = Store::open(
+        engine,
+        StoreSettings { is_read_only: true, header_filter_bytes: 4 << 10, ..StoreSettings::default() },
+    )
+    .map_err(text)?;
     let (host, metadata) = identity::look(&store).map_err(|error| format!("{error:#}"))?;
     // A node that has lost the end of its commit log may lack writes that it had acknowledged.
     let has_lost_writes = store.meta().get(LOST_TAIL_KEY).map_err(text)?.is_some();

@@ -24,6 +24,7 @@ mod uploads;
 
 #[cfg(not(feature = "rocksdb"))]
 pub(crate) use no_store::Archive;
+pub(crate) use seal::is_data_file;
 #[cfg(feature = "rocksdb")]
 pub(crate) use startup::check_before_start;
 #[cfg(feature = "rocksdb")]

@@ -69,7 +69,7 @@ fn strip(store: &Store, name: &str, of: &[String], contents: &Contents) -> Resul
 }
 
 /// Whether a file never changes, so that later checkpoints may have it too.
-pub(super) fn is_data_file(name: &str) -> bool {
+pub(crate) fn is_data_file(name: &str) -> bool {
     name.ends_with(".sst") || name.ends_with(".blob")
 }
 

@@ -1,6 +1,8 @@
 //! The places that a snapshot can be read from: a local directory, a backup location, or the nodes of this cluster.
 
+use std::fs::File;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +21,8 @@ use crate::server::platform::relay::{Relay, Reply};
 pub const READ_BYTES: u64 = 8 << 20;
 /// Size of one read from another node, in bytes. Other messages to that node wait while the response is sent.
 pub const NODE_READ_BYTES: u64 = 1 << 20;
+/// The route of [`Source::Coordinator`].
+pub const PASSED_ON_PATH: &str = "/internal/restore/file";
 /// Time limit for one read from another node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -26,7 +30,19 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(30);
 pub enum Source {
     Directory(PathBuf),
     Archive(Archive),
-    Cluster { node: Arc<Node>, relay: Arc<Relay>, uploads: Arc<Uploads>, snapshot: String },
+    Cluster {
+        node: Arc<Node>,
+        relay: Arc<Relay>,
+        uploads: Arc<Uploads>,
+        snapshot: String,
+    },
+    /// The files that the coordinator of a restore passes on. Its checkpoints are named by their numbers.
+    Coordinator {
+        node: Arc<Node>,
+        relay: Arc<Relay>,
+        host: HostId,
+        attempt: u64,
+    },
 }
 
 impl Source {
@@ -38,6 +54,7 @@ impl Source {
                 on_thread(move || list_directory(&directory)).await?
             }
             Source::Archive(archive) => archive.list().await,
+            Source::Coordinator { .. } => Err("the plan of a restore lists its checkpoints".into()),
             Source::Cluster { node, .. } => {
                 let nodes = node.epoch_log.status().map(|log| log.nodes).unwrap_or_default();
                 let live = nodes.iter().filter(|other| other.alive && other.standing.is_admitted());
@@ -54,7 +71,7 @@ impl Source {
             Source::Cluster { node, uploads, snapshot, .. } if node.host_id().to_string() == checkpoint => {
                 Some(uploads.checkpoint(snapshot))
             }
-            Source::Archive(_) | Source::Cluster { .. } => None,
+            Source::Archive(_) | Source::Cluster { .. } | Source::Coordinator { .. } => None,
         }
     }
 
@@ -63,6 +80,7 @@ impl Source {
         match self {
             Source::Directory(directory) => directory.display().to_string(),
             Source::Archive(archive) => archive.place().to_owned(),
+            Source::Coordinator { host, .. } => format!("the backup on node {host}"),
             Source::Cluster { snapshot, .. } => format!("the nodes' directories snapshots/{snapshot}"),
         }
     }
@@ -92,9 +110,17 @@ impl Source {
         }
     }
 
-    /// Reads at least one byte from the start of `range` in a file that is not on this machine.
+    /// Reads at least one byte from the start of `range` in a file.
     pub async fn read(&self, checkpoint: &str, name: &str, range: Range<u64>) -> Result<Bytes, String> {
         let Range { start, end } = range;
+        if let Some(path) = self.local_directory(checkpoint).map(|directory| directory.join(name)) {
+            let read = move || {
+                let mut chunk = vec![0; end.saturating_sub(start).min(NODE_READ_BYTES) as usize];
+                let read = File::open(&path).and_then(|file| file.read_exact_at(&mut chunk, start));
+                read.map(|()| chunk.into()).map_err(|error| format!("{}: {error}", path.display()))
+            };
+            return tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?;
+        }
         if let Source::Archive(archive) = self {
             return archive.read(checkpoint, name, start..end.min(start + READ_BYTES)).await;
         }
@@ -120,12 +146,17 @@ impl Source {
     }
 
     async fn ask(&self, checkpoint: &str, name: &str, arguments: &str) -> Result<Reply, String> {
-        let (Source::Cluster { node, relay, snapshot, .. }, Ok(host)) = (self, checkpoint.parse()) else {
-            return Err(format!("{} is not on another node", self.label(checkpoint)));
+        let (node, relay, host, route) = match (self, checkpoint.parse()) {
+            (Source::Cluster { node, relay, snapshot, .. }, Ok(host)) => {
+                (node, relay, HostId(host), format!("/internal/snapshots/file?name={snapshot}"))
+            }
+            (Source::Coordinator { node, relay, host, attempt }, _) => {
+                (node, relay, *host, format!("{PASSED_ON_PATH}?attempt={attempt}&checkpoint={checkpoint}"))
+            }
+            _ => return Err(format!("{} is not on another node", self.label(checkpoint))),
         };
-        let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
-        let path = format!("/internal/snapshots/file?name={snapshot}&file={name}{arguments}");
-        relay.call(node, HostId(host), &Method::GET, &path, NODE_TIMEOUT).await.map_err(|refused| refused.error)
+        let path = format!("{route}&file={}{arguments}", utf8_percent_encode(name, NON_ALPHANUMERIC));
+        relay.call(node, host, &Method::GET, &path, NODE_TIMEOUT).await.map_err(|refused| refused.error)
     }
 }
 

@@ -11,6 +11,7 @@ use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
 use super::{RangeReceiver, TransferredRange};
+use crate::replica::anti_entropy::replicas::is_repair_awaited;
 use crate::replica::anti_entropy::tick::Tick;
 use crate::shared::cluster_state::ClusterState;
 
@@ -23,6 +24,8 @@ pub(crate) struct TransferProgress {
     complete: Mutex<BTreeSet<TransferredRange>>,
     tables: Mutex<BTreeMap<TableRef, TableProgress>>,
     blocked_repairs: Mutex<BlockedRepairs>,
+    /// The tables that a restore is filling.
+    pub restored: Mutex<BTreeSet<TableRef>>,
     /// The received bytes that were stored without being decoded.
     pub spliced_bytes: AtomicU64,
 }
@@ -37,16 +40,19 @@ struct BlockedRepairs {
     pairs: BTreeSet<Pair>,
 }
 
-/// Tells for each pair whether its repair must wait for a full copy, because repair would fetch the same data row by row.
+/// Tells for each pair whether its repair must wait for a full copy or a restore, because repair would fetch the same data row by row.
 /// Repair does not wait while a member is catching up: that member needs repair before it can be a source.
 pub(crate) fn blocks_repair<'a>(tick: &Tick<'a>) -> impl Fn(Pair) -> bool + use<'a> {
     let Tick { cluster, shared, .. } = *tick;
     let BlockedRepairs { planned_for, tables, pairs } = shared.transfer_progress.blocked_repairs.lock().clone();
     let may_wait = !shared.catch_up.is_any_member_catching_up();
+    let restored = shared.transfer_progress.restored.lock().clone();
     move |pair| {
+        // A moving range may need the repair, and must not wait for a long restore.
+        let is_restored = restored.contains(&pair.table) && !is_repair_awaited(cluster);
         let mut movements = cluster.table_ranges(pair.table.id).into_iter().flat_map(|ranges| ranges.movements());
         let is_unplanned = planned_for < cluster.metadata.position && movements.any(|one| one.is_new_at(cluster.local));
-        may_wait && (is_unplanned || tables.contains(&pair.table) || pairs.contains(&pair))
+        may_wait && (is_unplanned || is_restored || tables.contains(&pair.table) || pairs.contains(&pair))
     }
 }
 

@@ -1,0 +1,188 @@
+//! Restores in which each node ingests its own ranges.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use starling_ring::ConsistencyLevel::All;
+
+use super::restores::get;
+use super::{
+    add_nodes, create, create_keyspace, flip_middle, insert, keys, metric, run, start_admin, text, wait_until_alive,
+    with_store,
+};
+use crate::harness::{Cluster, Exposition, admin_ok, admin_refused, wait_until};
+use crate::log::client::Client;
+use crate::membership::fill;
+
+const PERIODIC: (&str, &str) = ("STARLING_COMMITLOG_SYNC", "periodic");
+const BACKUP: &str = "s3://bucket/backup/nightly";
+/// Their file is too large to be downloaded whole.
+const ROWS: usize = 4_500;
+const VALUE_BYTES: usize = 9_000;
+
+fn load(address: Ipv4Addr) {
+    fill(address, "k", 1, ROWS, VALUE_BYTES);
+    admin_ok(address, &["compact"]);
+}
+
+fn rows(address: Ipv4Addr, table: &str) -> Vec<Vec<String>> {
+    let select = |key: usize| Client::connect(address).texts(&format!("SELECT v FROM {table} WHERE k = {key}"));
+    (0..ROWS).step_by(199).flat_map(select).collect()
+}
+
+/// Files may vanish meanwhile.
+fn size_of(path: &Path) -> u64 {
+    let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
+    path.metadata().map_or(0, |found| found.len()) + entries.map(|entry| size_of(&entry.path())).sum::<u64>()
+}
+
+fn sum_of(cluster: &Cluster, name: &str) -> f64 {
+    cluster.nodes().iter().map(|node| Exposition::of(node.address).sum(name, &[])).sum()
+}
+
+#[test]
+fn nodes_read_only_their_ranges_and_store_no_large_file_of_the_backup() {
+    let (source, store) = with_store("restore-ranges-source", 1, &[PERIODIC]);
+    load(source.address(0));
+    admin_ok(source.address(0), &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
+    let (mut target, own) = (Cluster::with_long_timeouts("restore-ranges"), store.environment());
+    let own = own.iter().map(|(name, value)| (*name, value.as_str()));
+    add_nodes(&mut target, 3, &Vec::from_iter(own.chain([("STARLING_NUM_TOKENS", "2")])));
+    let (all, backup_bytes) = ([0, 1, 2].map(|index| target.address(index)), store.objects().uploaded_bytes);
+    create_keyspace(all[0], "k", 2);
+
+    // The survey reads the backup once, so the outage falls into the merge.
+    store.objects().outage_after_bytes = Some(2 * backup_bytes);
+    let command = start_admin(&target, all[0], &["restore", BACKUP]);
+    wait_until("the outage has begun", || store.objects().unanswered > 0);
+    wait_until("the time left is known", || get(all[0], "/v1/restore")["stage"]["seconds_left"].is_u64());
+    for node in target.nodes() {
+        assert!(
+            size_of(&node.data_dir.join("restoring")) + size_of(&node.data_dir.join("restoring-ranges")) < 2_000_000
+        );
+    }
+    store.objects().outage_after_bytes = None;
+    let ended = command.end();
+    assert!(
+        ended.success && ended.stdout.contains("1 table, 4500 partitions") && !ended.stdout.contains("by writes"),
+        "{}{}",
+        ended.stdout,
+        ended.stderr
+    );
+    let copies = store.objects().downloaded_bytes as f64 / backup_bytes as f64;
+    assert!((2.9..3.9).contains(&copies), "one survey and two replicas have read {copies} copies");
+    assert!(rows(all[1], "k.t") == rows(source.address(0), "k.t"));
+    all.iter().for_each(|address| _ = admin_ok(*address, &["repair"]));
+    assert_eq!(sum_of(&target, "starling_anti_entropy_rows_hashed_total"), 0.0);
+    all.iter().for_each(|address| _ = admin_ok(*address, &["repair", "--verify"]));
+    assert_eq!(sum_of(&target, "starling_anti_entropy_rows_total"), 0.0);
+
+    // A worker that is killed gets its slices again.
+    run(all[0], ["DROP TABLE k.t"]);
+    let mut objects = store.objects();
+    (objects.downloaded_bytes, objects.unanswered, objects.outage_after_bytes) = (0, 0, Some(3 * backup_bytes / 2));
+    drop(objects);
+    let command = start_admin(&target, all[0], &["restore", BACKUP]);
+    wait_until("the outage has begun", || store.objects().unanswered > 0);
+    target.node(1).kill_and_restart();
+    wait_until_alive(&all);
+    store.objects().outage_after_bytes = None;
+    assert!(command.end().success);
+    assert_eq!(keys(all[1], "k.t").len(), ROWS);
+
+    let (key, intact) = store.objects().whole.clone().into_iter().max_by_key(|(_, content)| content.len()).unwrap();
+    let damages: [fn(&mut Vec<u8>); 2] = [|content| flip_middle(content), |content| content.truncate(9_000_000)];
+    for damage in damages {
+        damage(store.objects().whole.entry(key.clone()).and_modify(|content| content.clone_from(&intact)).or_default());
+        let said = admin_refused(all[0], &["restore", BACKUP, "--into", "damaged"]);
+        assert!(said.contains("no intact checkpoint") && said.contains(key.rsplit('/').next().unwrap()), "{said}");
+    }
+    create_keyspace(all[0], "damaged", 1);
+}
+
+#[test]
+fn the_coordinator_passes_on_an_encrypted_backup_and_writes_for_a_node_without_the_key() {
+    let mut cluster = Cluster::with_long_timeouts("restore-passed-on");
+    let keys_files = ["first", "second"].map(|name| cluster.folder().join(name));
+    let add = |cluster: &mut Cluster, index: usize, keys: &str| {
+        std::fs::write(&keys_files[index], keys).unwrap();
+        let options = format!("{{keys_file: {}}}", keys_files[index].display());
+        // The two nodes see different object stores.
+        let store = crate::log::object_store::ObjectStore::start(cluster.address(8 + index));
+        let own = store.environment();
+        let own = own.iter().map(|(name, value)| (*name, value.as_str()));
+        add_nodes(
+            cluster,
+            1,
+            &Vec::from_iter(own.chain([PERIODIC, ("STARLING_STORAGE_ENCRYPTION_OPTIONS", &options)])),
+        );
+        store
+    };
+    let (_first, all) = (add(&mut cluster, 0, &"1".repeat(64)), [0, 1].map(|index| cluster.address(index)));
+    load(all[0]);
+    let expected = rows(all[0], "k.t");
+    admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
+    run(all[0], ["DROP KEYSPACE k"]);
+    let _second = add(&mut cluster, 1, &"2".repeat(64));
+    for (keyspace, lacks_key) in [("written", true), ("ingested", false)] {
+        let said = admin_ok(all[0], &["restore", BACKUP, "--into", keyspace]);
+        assert!(
+            said.contains("passes it on")
+                && said.contains("1 table, 4500 partitions")
+                && said.contains("by writes") == lacks_key,
+            "{said}"
+        );
+        assert!(rows(all[1], &format!("{keyspace}.t")) == expected);
+        std::fs::write(&keys_files[1], format!("{}\n{}", "2".repeat(64), "1".repeat(64))).unwrap();
+        cluster.node(1).kill_and_restart();
+        wait_until_alive(&all);
+    }
+}
+
+#[test]
+fn views_and_indexes_are_ready_at_the_end_unless_a_replica_is_down() {
+    let mut cluster = Cluster::of("restore-derived", 3);
+    let (all, location) = ([0, 1, 2].map(|index| cluster.address(index)), cluster.folder().join("location"));
+    create(all[0], "ks", 3);
+    let view = "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.t WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)";
+    run(all[0], [view, "CREATE INDEX ON ks.t (v)"]);
+    insert(all[0], "ks.t", 0..100);
+    admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", text(&location)]);
+    let restore = |into: &str| admin_ok(all[0], &["restore", text(&location.join("nightly")), "--into", into]);
+    assert!(!restore("whole").contains("Warning"));
+    assert!(all.iter().all(|address| keys(*address, "whole.by_v").len() == 100));
+    assert_eq!(keys(all[2], "whole.t WHERE v = 'value 7'"), [7].into());
+
+    cluster.node(2).stop();
+    wait_until("the node is down", || metric(all[0], "starling_members_alive") == 2.0);
+    let said = restore("partly");
+    assert!(
+        said.contains(&format!("lack rows of partly.t until repair copies them: {}", all[2]))
+            && said.contains("still being built"),
+        "{said}"
+    );
+    cluster.node(2).start();
+    wait_until("the view is built", || Client::connect(all[0]).query("SELECT k FROM partly.by_v", All).is_ok());
+    assert_eq!(keys(all[0], "partly.by_v").len(), 100);
+}
+
+#[test]
+fn a_snapshot_does_not_expire_while_it_is_being_restored() {
+    let mut cluster = Cluster::of("restore-lease", 3);
+    let all = [0, 1, 2].map(|index| cluster.address(index));
+    create(all[0], "ks", 3);
+    insert(all[0], "ks.t", 0..100);
+    // The restore has to wait for the only replica of some rows.
+    create_keyspace(all[0], "copy", 1);
+    cluster.node(2).stop();
+    wait_until_alive(&all[..2]);
+    admin_ok(all[0], &["snapshot", "--name", "brief", "--ttl", "6s"]);
+    let command = start_admin(&cluster, all[1], &["restore", "brief", "ks", "--into", "copy"]);
+    admin_ok(all[0], &["snapshot", "--name", "later", "--ttl", "6s"]);
+    wait_until("the later snapshot has expired", || !admin_ok(all[0], &["snapshots"]).contains("later"));
+    assert!(admin_ok(all[0], &["snapshots"]).contains("brief"));
+    cluster.node(2).start();
+    let ended = command.end();
+    assert!(ended.success, "{}", ended.stderr);
+    assert_eq!(keys(all[0], "copy.t").len(), 100);
+}
