@@ -144,5 +144,8 @@ fn take(store: &Store, scope: SyncScope, sent: &[Sent]) -> Result<(CompareRespon
             apply.extend(without_empty_rows(partition));
         }
     }
-    Ok((CompareResponse::Taken(rest, rest_bytes >= limit(Limit::RepairBytes, ROWS_BYTES_MAX)), mutations(scope, apply)))
+    Ok((
+        CompareResponse::Taken(rest, rest_bytes >= limit(Limit::RepairBytes, ROWS_BYTES_MAX)),
+        mutations(store, scope, apply),
+    ))
 }

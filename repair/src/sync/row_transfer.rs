@@ -105,8 +105,15 @@ pub(super) fn decoded(rows: &[Payload]) -> Result<Vec<Partition>, SyncError> {
     rows.iter().map(decode).collect()
 }
 
-/// The mutations that write these rows.
-pub(super) fn mutations(scope: SyncScope, rows: Vec<Partition>) -> Vec<Mutation> {
+/// The mutations that write these rows, without the expired cells that this replica leaves out of comparisons. Writing such a cell would make
+/// the next session compare its row, and fetch the cell again.
+pub(super) fn mutations(store: &Store, scope: SyncScope, mut rows: Vec<Partition>) -> Vec<Mutation> {
+    if let Some(settled) = store.purger().settled(scope.table) {
+        rows.retain_mut(|partition| {
+            partition.rows.retain_mut(|(_, row)| !settled.remove_from(row) || !row_is_empty(row));
+            !partition_is_empty(partition)
+        });
+    }
     let mutation = |partition| Mutation { table: scope.table, issue_stamp: 0, partition };
     rows.into_iter().map(mutation).collect()
 }
@@ -142,4 +149,43 @@ fn positions(partition: &Partition) -> Vec<Bytes> {
     let rows = partition.rows.iter();
     let rows = rows.map(|(clustering, _)| Interval::position(partition.token, &partition.key, clustering));
     header.into_iter().chain(rows).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use starling_ring::Token;
+    use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
+    use starling_storage::model::{Expiry, Marker, TableId, TableRef};
+    use starling_storage::store::{PurgeRules, StoreSettings};
+    use starling_storage::table_options::StorageOptions;
+
+    use super::*;
+
+    #[test]
+    fn a_cell_that_this_replica_may_purge_is_not_written_again() {
+        let store =
+            Store::open(std::sync::Arc::new(MemoryEngine::new(MemorySettings::default())), StoreSettings::default())
+                .expect("an empty engine");
+        let (table, mut options) = (TableRef { id: TableId(1_024), incarnation: 0 }, StorageOptions::default());
+        options.grace_s = Some(40);
+        store.set_storage_options([(table, options)].into());
+        let rules = PurgeRules {
+            table,
+            purge_before_s: 42,
+            stub_before_s: 82,
+            now_s: 89,
+            gc_grace_s: 40,
+            may_be_downgraded: false,
+        };
+        store.purger().begin_purge(rules).expect("the table exists");
+        let written = [(12, 43), (12, 60), (70, 100)].map(|(ttl_s, expires_at_s)| {
+            let row = Row {
+                marker: Some(Marker { timestamp_us: 1, expiry: Some(Expiry { ttl_s, expires_at_s }) }),
+                ..Row::default()
+            };
+            let rows = Partition { rows: vec![(Bytes::new(), row)], ..Partition::empty(Token(1), Bytes::new()) };
+            mutations(&store, SyncScope { table, purge_before_s: 42 }, vec![rows]).len()
+        });
+        assert_eq!(written, [0, 1, 1], "settled and expired; not settled; not expired");
+    }
 }

@@ -360,11 +360,11 @@ impl SyncSession {
                 for ((interval, positions), answer) in asked.into_iter().zip(answers) {
                     apply.extend(self.on_rows(store, interval, &positions, answer)?);
                 }
-                Ok(mutations(self.scope, apply))
+                Ok(mutations(store, self.scope, apply))
             }
             (Some(PendingRequest::Take), CompareResponse::Taken(rest, has_more)) => {
                 self.has_skipped |= has_more;
-                Ok(mutations(self.scope, self.received(&rest)?))
+                Ok(mutations(store, self.scope, self.received(&rest)?))
             }
             (Some(PendingRequest::Journal), CompareResponse::Taken(payloads, _)) => {
                 let journals = self.journals.as_mut().expect("only the journals make such a request");
