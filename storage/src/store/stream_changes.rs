@@ -87,14 +87,19 @@ impl RangeTransfers {
         let (first, last) = key::token_range(table, start, end);
         let snapshot = self.shared.engine.snapshot()?;
         let mut values = PositionedCursor::new(snapshot.cursor_uncached(streamed, &first, &last)?)?;
-        let mut lacking = LackingKeys { space, keys: VecDeque::new() };
+        let (mut lacking, mut partition) = (LackingKeys { space, keys: VecDeque::new() }, Bytes::new());
         while reader.remaining() > 0 {
             let (key, expected) = (reader.bytes()?, reader.bytes()?);
             if *key < *first || *key >= *last {
                 return Err(FormatError::Malformed("key of a block of digests").into());
             }
-            let value = values.value_of(&key)?;
-            if value.is_none_or(|value| digest(streamed, value)[..] != *expected) {
+            // A cursor seeks in every file of level 0, where the copied files are. A lookup skips the files of other keys.
+            let previous = std::mem::replace(&mut partition, key.slice(..key::partition_length(&key)?));
+            let own = match previous == partition {
+                true => values.value_of(&key)?.map(|value| digest(streamed, value)),
+                false => snapshot.get(streamed, &key)?.map(|value| digest(streamed, &value)),
+            };
+            if own.is_none_or(|own| own[..] != *expected) {
                 lacking.keys.push_back(key);
             }
         }
