@@ -22,9 +22,11 @@ fi
 du --summarize --block-size=MB "$backup" | awk '{ print "three checkpoints: " $1 }'
 fresh 3
 began=$SECONDS
+before_s=$(cpu_s)
+spent_s() { awk -v before="$before_s" -v now="$(cpu_s)" 'BEGIN { print now - before }'; }
 "$starling" admin --host "$network.1" restore "$backup/measured" | tail -n 1
-echo "restore: $((SECONDS - began)) s, $(cpu_s) s of CPU time"
+echo "restore: $((SECONDS - began)) s, $(spent_s) s of CPU time"
 for number in 1 2 3; do admin "$number" repair; done
 settle
-echo "with repair and compactions: $(cpu_s) s of CPU time"
+echo "with repair and compactions: $(spent_s) s of CPU time"
 du --total --block-size=MB "$folder"/1/*.sst | awk 'END { print "data files of the first node: " $1 }'

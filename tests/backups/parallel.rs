@@ -10,7 +10,7 @@ use super::{
     add_nodes, create, create_keyspace, flip_middle, insert, keys, metric, run, start_admin, text, wait_until_alive,
     with_store,
 };
-use crate::harness::{Cluster, Exposition, admin_ok, admin_refused, wait_until};
+use crate::harness::{Cluster, Exposition, Node, admin_ok, admin_refused, wait_until};
 use crate::log::client::Client;
 use crate::membership::fill;
 
@@ -20,9 +20,11 @@ const BACKUP: &str = "s3://bucket/backup/nightly";
 const ROWS: usize = 4_500;
 const VALUE_BYTES: usize = 9_000;
 
-fn load(address: Ipv4Addr) {
-    fill(address, "k", 1, ROWS, VALUE_BYTES);
-    admin_ok(address, &["compact"]);
+/// The restart removes the commit log, which a checkpoint would copy.
+fn load(node: &mut Node) {
+    fill(node.address, "k", 1, ROWS, VALUE_BYTES);
+    admin_ok(node.address, &["compact"]);
+    node.kill_and_restart();
 }
 
 fn rows(address: Ipv4Addr, table: &str) -> Vec<Vec<String>> {
@@ -42,8 +44,8 @@ fn sum_of(cluster: &Cluster, name: &str) -> f64 {
 
 #[test]
 fn nodes_read_only_their_ranges_and_store_no_large_file_of_the_backup() {
-    let (source, store) = with_store("restore-ranges-source", 1, &[PERIODIC]);
-    load(source.address(0));
+    let (mut source, store) = with_store("restore-ranges-source", 1, &[PERIODIC]);
+    load(source.node(0));
     admin_ok(source.address(0), &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
     let (mut target, own) = (Cluster::with_long_timeouts("restore-ranges"), store.environment());
     let own = own.iter().map(|(name, value)| (*name, value.as_str()));
@@ -119,7 +121,7 @@ fn the_coordinator_passes_on_an_encrypted_backup_and_writes_for_a_node_without_t
         store
     };
     let (_first, all) = (add(&mut cluster, 0, &"1".repeat(64)), [0, 1].map(|index| cluster.address(index)));
-    load(all[0]);
+    load(cluster.node(0));
     let expected = rows(all[0], "k.t");
     admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
     run(all[0], ["DROP KEYSPACE k"]);
@@ -149,7 +151,7 @@ fn views_and_indexes_are_ready_at_the_end_unless_a_replica_is_down() {
     insert(all[0], "ks.t", 0..100);
     admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", text(&location)]);
     let restore = |into: &str| admin_ok(all[0], &["restore", text(&location.join("nightly")), "--into", into]);
-    assert!(!restore("whole").contains("Warning"));
+    assert!(!restore("whole").contains("still being built"));
     assert!(all.iter().all(|address| keys(*address, "whole.by_v").len() == 100));
     assert_eq!(keys(all[2], "whole.t WHERE v = 'value 7'"), [7].into());
 

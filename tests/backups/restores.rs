@@ -118,7 +118,7 @@ fn an_interrupted_restore_is_resumed_through_any_node() {
     let all = [0, 1].map(|index| cluster.address(index));
     create(all[0], "ks", 1);
     insert_large(all[0], "ks.t", 0..200);
-    admin_ok(all[0], &["compact"]);
+    compact(cluster.node(0));
     admin_ok(all[0], &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
     run(all[0], ["DROP KEYSPACE ks"]);
     add_nodes(

@@ -328,7 +328,8 @@ pub const FLOORS: &[Floors] = &[
 ];
 
 /// The calls that store rows without asking for a prepared write.
-pub const COMMIT_CALLS: &[&str] = &["platform.commit(", "replica.commit", "store.commit", ".repair_step("];
+pub const COMMIT_CALLS: &[&str] =
+    &["platform.commit(", "replica.commit", "store.commit", ".repair_step(", ".restore_range("];
 
 /// Each such call in `node/assembly/src`, with the reason why it needs no preparation. Every other write begins in
 /// `coordinator/write/preparation.rs`.
@@ -336,6 +337,8 @@ pub const COMMITS: &[(&str, &str)] = &[
     ("coordinator/dispatcher/mod.rs", "this node's part of a write in flight, or of a read repair"),
     ("coordinator/paxos/round.rs", "a read repair"),
     ("coordinator/write/hints.rs", "a prepared hint"),
+    ("derived/restore/logged_parts.rs", "a temporary store in memory"),
+    ("node/restoring.rs", "refuses a table with views or a change stream"),
     ("replica/anti_entropy/repair/applier.rs", "another replica has the row already"),
     ("replica/batch_log.rs", "stores a batch, and not its rows"),
     ("replica/handoff.rs", "stores a hint, and not its rows"),

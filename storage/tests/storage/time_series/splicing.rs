@@ -327,27 +327,6 @@ fn an_extent_and_its_spliced_file_stay_readable() {
     write(&source.store, 0..1, START_S);
     let (expected, mut sent) = (all_rows(&source.store), Vec::new());
     let prefix = *expected[0].0.first_chunk().unwrap();
-    //BLESS
-    if !golden.join("spliced.sst").exists() {
-        let source = compacted(options(Some(10)), 2);
-        let (a, z) = key::token_range(
-            starling_storage::model::TableRef { incarnation: 1 << 31, ..TABLE },
-            Token::MIN,
-            Token::MAX,
-        );
-        let cut = source.store.engine().row_files().unwrap().cut([&a, &a, &z], 1).unwrap().unwrap();
-        std::fs::write(golden.join("extent.bin"), &cut.extents[0]).unwrap();
-        let extent = starling_splice::Extent::decode(&cut.extents[0]).unwrap();
-        let mut splicer = starling_splice::Splicer::new(
-            std::fs::File::create(golden.join("spliced.sst")).unwrap(),
-            prefix,
-            &extent,
-            Default::default(),
-        );
-        splicer.add(&extent).unwrap();
-        splicer.finish().unwrap();
-    }
-    //END
     let [extent, spliced] = ["extent.bin", "spliced.sst"].map(|name| std::fs::read(golden.join(name)).unwrap());
     starling_splice::Extent::decode(&extent)
         .unwrap()

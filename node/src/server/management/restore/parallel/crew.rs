@@ -173,7 +173,7 @@ impl Crew {
         let outcomes = self.everywhere(Task::AwaitBuilds { tables, position }, bytes).await;
         if let Some((host, error)) = outcomes.into_iter().find_map(|(host, outcome)| Some((host, outcome.err()?))) {
             self.tracker.note(format!(
-                "Warning: indexes or views are still being built in the background. On {}: {error}.",
+                "Indexes or views are still being built in the background. On {}: {error}.",
                 self.name(host)
             ));
         }

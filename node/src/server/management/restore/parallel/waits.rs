@@ -10,7 +10,8 @@ use crate::server::platform::world::World;
 
 const PAUSE: Duration = Duration::from_millis(25);
 const REPAIR_PATIENCE: Duration = Duration::from_secs(5);
-/// The wait ends if the builds stand still for this long.
+/// The wait ends if the builds stand still for this long: while another node has trouble, and otherwise.
+const AWAITED_PATIENCE: Duration = Duration::from_secs(3);
 const BUILD_PATIENCE: Duration = Duration::from_secs(600);
 
 fn knows(node: &Node, position: LogPosition) -> bool {
@@ -50,7 +51,9 @@ pub(super) async fn for_builds(
         if is_current && builds.iter().all(|(is_built, _)| *is_built) {
             return Ok(());
         }
-        let awaited = node.describe_awaited().filter(|_| views.iter().any(|view| !view.is_built));
+        // A node that has just restarted is awaited too, but does not stop a build.
+        let is_held_up = advanced_at.elapsed() >= AWAITED_PATIENCE && views.iter().any(|view| !view.is_built);
+        let awaited = node.describe_awaited().filter(|_| is_held_up);
         awaited.or_else(|| world.disk.is_low().then(|| "the disk is nearly full".into())).map_or(Ok(()), Err)?;
         if builds != last {
             report(builds.iter().map(|(_, share)| share / builds.len() as f64).sum());
