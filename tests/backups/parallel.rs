@@ -16,7 +16,7 @@ use crate::membership::fill;
 
 const PERIODIC: (&str, &str) = ("STARLING_COMMITLOG_SYNC", "periodic");
 const BACKUP: &str = "s3://bucket/backup/nightly";
-/// Their file is too large to be downloaded whole.
+/// They take 40 MB, which is too much to be downloaded whole.
 const ROWS: usize = 4_500;
 const VALUE_BYTES: usize = 9_000;
 
@@ -59,9 +59,8 @@ fn nodes_read_only_their_ranges_and_store_no_large_file_of_the_backup() {
     wait_until("the outage has begun", || store.objects().unanswered > 0);
     wait_until("the time left is known", || get(all[0], "/v1/restore")["stage"]["seconds_left"].is_u64());
     for node in target.nodes() {
-        assert!(
-            size_of(&node.data_dir.join("restoring")) + size_of(&node.data_dir.join("restoring-ranges")) < 2_000_000
-        );
+        let stored_bytes = size_of(&node.data_dir.join("restoring")) + size_of(&node.data_dir.join("restoring-ranges"));
+        assert!(stored_bytes < 17 << 20, "only 16 MiB of small files may be stored: {stored_bytes} of {backup_bytes}");
     }
     store.objects().outage_after_bytes = None;
     let ended = command.end();

@@ -120,7 +120,8 @@ fn answer(mut stream: &TcpStream, objects: &Mutex<Objects>) -> Option<()> {
     let (status, headers, content) = objects.handle(&method, path, query, body, range);
     objects.downloaded_bytes += if range.is_some() { content.len() } else { 0 };
     let mut tag = DefaultHasher::new();
-    objects.whole.get(path.trim_start_matches('/')).hash(&mut tag);
+    // A restore reads many ranges of a large object, and does not use their tags.
+    objects.whole.get(path.trim_start_matches('/')).filter(|_| range.is_none()).hash(&mut tag);
     drop(objects);
     let (size, tag) = (content.len(), tag.finish());
     let head = format!("HTTP/1.1 {status}\r\nContent-Length: {size}\r\nETag: \"{tag}\"\r\n{headers}\r\n");
@@ -167,6 +168,9 @@ impl Objects {
                 let Some(whole) = self.whole.get(&key) else { return plain("404 Not Found", String::new()) };
                 let dated = "Last-Modified: Wed, 23 Dec 2026 00:00:00 GMT\r\n";
                 let Some((from, to)) = range else { return ("200 OK", dated.into(), whole.clone()) };
+                if from >= whole.len() {
+                    return plain("416 Range Not Satisfiable", String::new());
+                }
                 let part = whole[from..=to.min(whole.len() - 1)].to_vec();
                 let headers =
                     format!("{dated}Content-Range: bytes {from}-{}/{}\r\n", from + part.len() - 1, whole.len());

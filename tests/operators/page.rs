@@ -8,7 +8,7 @@ use base64::Engine;
 
 use super::browser::Browser;
 use super::{Client, settings_file};
-use crate::harness::{Cluster, http, wait_until};
+use crate::harness::{Cluster, admin_ok, http, wait_until};
 
 const VIEWS: [&str; 8] = ["overview", "tables", "requests", "clients", "streams", "maintenance", "events", "console"];
 
@@ -84,6 +84,12 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
     let recall = "const list = document.querySelector('[aria-label=History]'); list.selectedIndex = 2; list.onchange(); \
                   return document.querySelector('textarea').value";
     assert_eq!(browser.evaluate(recall, ""), "/**/ DESCRIBE shop.orders", "a statement with a password is not kept");
+
+    admin_ok(cluster.address(0), &["snapshot", "--name", "nightly"]);
+    client.run("DROP TABLE shop.orders");
+    admin_ok(cluster.address(0), &["restore", "nightly"]);
+    open_view(&browser, &cluster, "maintenance");
+    wait_until("the restore is listed", || first_row(&browser, "Restores").contains("done1 of 1"));
 
     (1..200).for_each(|number| drop(client.run(&format!("CREATE TABLE shop.t{number} (k int PRIMARY KEY, v text)"))));
     browser.open("about:blank");

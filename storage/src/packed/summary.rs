@@ -25,7 +25,7 @@ pub(crate) struct RowSummary {
     pub alive_until_s: i64,
     /// Whether it has a value that is hashed as a stub.
     pub has_stub_values: bool,
-    /// The earliest time at which a part of it was deleted or expires, in seconds since 1970.
+    /// The earliest time at which a part of it was deleted, in seconds since 1970.
     purge_from_s: i64,
     /// The first expiry, from which on the row may have a [settled](crate::expiry) cell to leave out.
     expires_from_s: i64,
@@ -51,7 +51,7 @@ impl RowSummary {
 
     /// Whether the row has a tombstone or a TTL.
     pub fn needs_purge(&self) -> bool {
-        self.purge_from_s < i64::MAX
+        self.purge_from_s.min(self.expires_from_s) < i64::MAX
     }
 
     /// Reads past a row. Fails wherever decoding the row would fail.

@@ -81,7 +81,7 @@ fn restored_windows_are_files_that_outlast_a_purge_meanwhile_and_go_whole_later(
             (10_000..27_000 * 10).contains(&store.reclaimer().table_file_bytes(TABLE)),
             "the rows are in files, by column"
         );
-        assert!(purge(&store, START_S + 1_000) < 2 || window_s.is_none(), "only the survivor needs a visit");
+        assert_eq!(purge(&store, START_S + 1_000) < 2, window_s.is_some(), "only rows outside windows need visits");
         assert_eq!(store.read(&everything()).unwrap().partitions, std::slice::from_ref(&survivor.partition));
     }
 }
