@@ -187,3 +187,26 @@ fn a_snapshot_does_not_expire_while_it_is_being_restored() {
     assert!(ended.success, "{}", ended.stderr);
     assert_eq!(keys(all[0], "copy.t").len(), 100);
 }
+
+#[test]
+fn a_restore_of_many_checkpoints_keeps_few_downloads_and_follows_a_new_replication() {
+    let (source, store) = with_store("restore-many-source", 8, &[PERIODIC, ("STARLING_NUM_TOKENS", "2")]);
+    create(source.address(0), "ks", 2);
+    insert(source.address(0), "ks.t", 0..200);
+    admin_ok(source.address(0), &["snapshot", "--name", "nightly", "--to", "s3://bucket/backup"]);
+    let mut target = Cluster::with_long_timeouts("restore-many");
+    add_nodes(&mut target, 3, &Vec::from_iter(store.environment().iter().map(|(name, value)| (*name, value.as_str()))));
+    let first = target.address(0);
+    create_keyspace(first, "ks", 1);
+    target.node(1).stop();
+    wait_until_alive(&[first, target.address(2)]);
+    let command = start_admin(&target, first, &["restore", BACKUP]);
+    wait_until("some rows are restored", || get(first, "/v1/restore")["partitions"].as_u64() > Some(0));
+    // One download may be replaced while they are listed.
+    assert!(std::fs::read_dir(target.node(0).data_dir.join("restoring")).unwrap().count() <= 7);
+    run(first, ["ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}"]);
+    target.node(1).start();
+    let ended = command.end();
+    assert!(ended.success && ended.stdout.contains("1 table, 200 partitions"), "{}{}", ended.stdout, ended.stderr);
+    assert_eq!(keys(first, "ks.t").len(), 200);
+}
