@@ -124,7 +124,7 @@ impl Indexer {
             *state.run.lock() = Some(run);
         } else {
             progress.remove_unindexed(&run.rows);
-            // The engine above this one would empty the row cache at each ingestion.
+            // The caching engine would empty the row cache at each ingestion.
             let mut batch = run.store(self.shared.windows.stored())?;
             batch.put(Space::Indexes, state.index.state_key(), progress.encode());
             self.shared.engine.write(batch, Durability::NoSync)?;

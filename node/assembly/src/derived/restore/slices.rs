@@ -21,7 +21,7 @@ pub struct Piece {
     pub bytes: u64,
 }
 
-/// What a replica has to know of a slice.
+/// The tables, the range and the fence of a slice, as a replica gets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SliceOrder {
     source: (u32, u32),

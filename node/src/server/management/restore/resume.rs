@@ -65,7 +65,7 @@ impl TableProgress {
         self.incarnation == incarnation && self.has_logged_parts
     }
 
-    /// All tokens up to this one are ingested.
+    /// The end of the ingested range that begins at the lowest token.
     pub fn restored_up_to(&self) -> Token {
         self.ranges.first().filter(|(start, _)| *start == Token::MIN).map_or(Token::MIN, |(_, end)| *end)
     }

@@ -1,4 +1,4 @@
-//! What the coordinator serves to its workers: the plan, the unfinished batches, and the files of the checkpoints.
+//! The data that the coordinator serves to its workers: the plan, the unfinished batches, and the files of the checkpoints.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -20,7 +20,7 @@ const DIVIDED_BYTES_MIN: u64 = 64 << 20;
 pub(in super::super) struct Survey {
     /// By the table in the snapshot: its data, and its most time windows in one checkpoint.
     pub(super) tables: BTreeMap<TableRef, (Vec<Piece>, usize)>,
-    /// The survey knows nothing of the tokens up to these.
+    /// The token after which the survey of each table has begun.
     pub(super) starts: BTreeMap<TableRef, Token>,
     failures: BTreeMap<usize, Failure>,
 }

@@ -104,8 +104,8 @@ pub(super) struct State {
     /// How much of the task is done, from 0 to 1.
     pub share: f64,
     pub outcome: Option<Result<Done, TaskError>>,
-    /// What another node than the coordinator has downloaded since its last answer.
+    /// The worker's downloads since its last answer. The coordinator counts its own downloads directly.
     pub downloaded_bytes: u64,
-    /// The error of a request that such a node is retrying.
+    /// The error of a request that the worker is retrying.
     pub retrying: Option<String>,
 }
