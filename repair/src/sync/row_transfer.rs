@@ -105,9 +105,23 @@ pub(super) fn decoded(rows: &[Payload]) -> Result<Vec<Partition>, SyncError> {
     rows.iter().map(decode).collect()
 }
 
+/// A reader must not see only some rows of a write, and a replica applies only a single mutation atomically.
+fn merged_by_partition(mut fragments: Vec<Partition>) -> Vec<Partition> {
+    fragments.sort_by(|a, b| (a.token, &a.key).cmp(&(b.token, &b.key)));
+    let mut partitions: Vec<Partition> = Vec::with_capacity(fragments.len());
+    for fragment in fragments {
+        match partitions.last_mut() {
+            Some(last) if last.token == fragment.token && last.key == fragment.key => merge_partition(last, fragment),
+            _ => partitions.push(fragment),
+        }
+    }
+    partitions
+}
+
 /// The mutations that write these rows, without the expired cells that this replica leaves out of comparisons. Writing such a cell would make
 /// the next session compare its row, and fetch the cell again.
-pub(super) fn mutations(store: &Store, scope: SyncScope, mut rows: Vec<Partition>) -> Vec<Mutation> {
+pub(super) fn mutations(store: &Store, scope: SyncScope, rows: Vec<Partition>) -> Vec<Mutation> {
+    let mut rows = merged_by_partition(rows);
     if let Some(settled) = store.purger().settled(scope.table) {
         rows.retain_mut(|partition| {
             partition.rows.retain_mut(|(_, row)| !settled.remove_from(row) || !row_is_empty(row));

@@ -1,6 +1,6 @@
 //! The initiator's side of a repair session: sends one request at a time, until no difference is left.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -89,6 +89,8 @@ pub struct SyncSession {
     lacking: VecDeque<VecDeque<(Bytes, bool)>>,
     /// This replica's data that the received rows lacked. It is sent back to the peer.
     send_back: Vec<Partition>,
+    /// Received rows that are applied together with the next response, which can bring other rows of the same writes.
+    postponed: Vec<Partition>,
     in_flight: Option<PendingRequest>,
     /// Counters by start of the range.
     ranges: BTreeMap<Bytes, SyncStats>,
@@ -113,6 +115,7 @@ impl SyncSession {
             tasks,
             lacking,
             send_back,
+            postponed: Vec::new(),
             in_flight: None,
             ranges,
             at: Bytes::new(),
@@ -360,11 +363,14 @@ impl SyncSession {
                 for ((interval, positions), answer) in asked.into_iter().zip(answers) {
                     apply.extend(self.on_rows(store, interval, &positions, answer)?);
                 }
+                self.postpone_incomplete_partitions(&mut apply)?;
                 Ok(mutations(store, self.scope, apply))
             }
             (Some(PendingRequest::Take), CompareResponse::Taken(rest, has_more)) => {
                 self.has_skipped |= has_more;
-                Ok(mutations(store, self.scope, self.received(&rest)?))
+                let mut apply = self.received(&rest)?;
+                apply.append(&mut self.postponed);
+                Ok(mutations(store, self.scope, apply))
             }
             (Some(PendingRequest::Journal), CompareResponse::Taken(payloads, _)) => {
                 let journals = self.journals.as_mut().expect("only the journals make such a request");
@@ -374,6 +380,16 @@ impl SyncSession {
             }
             _ => Err(SyncError::Malformed("the response does not match the request")),
         }
+    }
+
+    /// Takes the partitions out of `received` for which the peer still has to send its version of some rows.
+    fn postpone_incomplete_partitions(&mut self, received: &mut Vec<Partition>) -> Result<(), StoreError> {
+        let mut tokens = BTreeSet::new();
+        for (position, _) in self.lacking.iter().flatten().filter(|(_, has_other)| *has_other) {
+            tokens.insert(Interval::place(position)?.0);
+        }
+        self.postponed.extend(received.extract_if(.., |rows| tokens.contains(&rows.token)));
+        Ok(())
     }
 
     fn received(&mut self, encoded: &[Payload]) -> Result<Vec<Partition>, SyncError> {
@@ -407,7 +423,7 @@ impl SyncSession {
             if !interval.contains(&cut_at) {
                 return Err(SyncError::Malformed("a cut outside the requested interval"));
             }
-            // The received rows are applied before the next request, so they do not show up as differences again.
+            // The received rows are applied before the next comparison, so they do not show up as differences again.
             self.split_rows_task(interval, cut_at);
         }
         self.has_skipped |= answer.is_damaged;

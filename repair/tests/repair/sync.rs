@@ -42,6 +42,15 @@ fn sync(asking: &Store, responder: &Store, ranges: &[Interval]) -> (SyncStats, u
 }
 
 fn session(asking: &Store, responder: &Store, ranges: &[Interval]) -> (SyncSession, usize) {
+    session_with(asking, responder, ranges, apply)
+}
+
+fn session_with(
+    asking: &Store,
+    responder: &Store,
+    ranges: &[Interval],
+    mut apply: impl FnMut(&Store, &[Mutation]),
+) -> (SyncSession, usize) {
     [asking, responder].iter().for_each(|store| hash_all(store, ranges));
     let scope = SyncScope { table: TABLE, purge_before_s: i64::MIN };
     let mut session = SyncSession::new(scope, ranges.iter().cloned());
@@ -107,7 +116,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(500) })]
 
     #[test]
-    fn replicas_are_equal_afterwards(
+    fn replicas_become_equal_one_whole_partition_at_a_time(
         mut writes in vec((mutation(), who()), 0..40),
         seed in any::<u64>(),
         unit_us in prop_oneof![Just(1), Just(2_000_000)],
@@ -125,8 +134,18 @@ proptest! {
                 apply(&other, mutation);
             }
         }
-        sync(&one, &other, &ranges);
+        let rows_of = |store: &Store, key: &Bytes| Vec::from_iter(content(store, &ranges).into_iter().filter(|rows| rows.key == key));
+        let mut seen = Vec::new();
+        session_with(&one, &other, &ranges, |store, mutations| {
+            for mutation in mutations {
+                apply(store, std::slice::from_ref(mutation));
+                seen.push((mutation.partition.key.clone(), rows_of(store, &mutation.partition.key)));
+            }
+        });
         prop_assert_eq!(content(&one, &ranges), content(&other, &ranges));
+        for (key, rows) in seen {
+            prop_assert_eq!(rows, rows_of(&one, &key), "a reader could see a partition that is repaired in part");
+        }
         let (stats, _) = sync(&other, &one, &ranges);
         prop_assert_eq!(stats, SyncStats::default(), "a difference that is none");
     }
