@@ -7,14 +7,14 @@
 # Before each workload, the other database is warmed up until its CPU time per operation is level. Starling gets 15 s.
 #
 # Without SHAPES, the script measures reads and writes of single rows: the server's CPU time per operation at saturation, and the
-# p99 at half of that rate. The defaults are ROUNDS=5 and DURATION=4.
+# p99 during 4 s at half of that rate. The defaults are ROUNDS=5 and DURATION=20.
 #
 # With SHAPES, such as "slice newest documents ycsb-a time-series", it measures each shape with 64 requests in flight on one
 # connection, and ends with a Markdown table of the medians. A shape is the name of a workload or the path of a .yaml workload file
 # that uses the keyspace starling_bench. `slice` reads 100 of 1,000 rows, and Starling also runs it on eight connections.
 # The defaults are ROUNDS=3 and DURATION=10.
 #
-# What is counted for a shape: after each run, the script waits until the database is idle, so that its compactions do not disturb
+# What is counted: after each run, the script waits until the database is idle, so that its compactions do not disturb
 # the other database. The CPU time per operation is the user and system time of the whole server process, from the start of the run
 # until the server is idle. So it includes the flushes and compactions that outlast the run. It does not include the later flush of
 # data that is still in a memtable. The rate covers only the run, which starts without a compaction backlog. Raise DURATION to
@@ -39,7 +39,7 @@ drop_keyspace() { # SERVER
 }
 
 measure() { # NAME SERVER WORKLOAD [ARGUMENT...]
-    run "$2" --keys 1000000 --workload "${@:3}" --skip-load --warmup 1 --duration "${DURATION:-4}"
+    run "$2" --keys 1000000 --workload "${@:3}" --skip-load --warmup 1 --duration 4
     python3 - "$2 $3, $1" "$3" "$folder/run.json" <<'PYTHON'
 import json, sys
 run = json.load(open(sys.argv[3]))
@@ -65,9 +65,10 @@ compare_single_rows() {
         for round in $(seq "${ROUNDS:-5}"); do
             for server in starling other; do
                 # Each run has keys of its own: those of the last one would all be cached.
-                measure saturated $server $workload --in-flight 128 --seed $((3 * round))
+                DURATION=${DURATION:-20} measure_shape $workload $server 1 --keys 1000000 --workload $workload --in-flight 128 --seed $((3 * round))
                 half=(--rate "$(part_of_last 0.5)" --in-flight 2000)
                 measure "half of that" $server $workload "${half[@]}" --seed $((3 * round + 1))
+                wait_until_idle $server
             done
         done
     done
@@ -129,5 +130,5 @@ else
     drop_keyspace other
     wait_until_idle other
     for shape in $SHAPES; do compare_shape "$shape"; done
-    python3 "$(dirname "$0")/peer_shapes.py" table "$folder/rounds"
 fi
+python3 "$(dirname "$0")/peer_shapes.py" table "$folder/rounds"

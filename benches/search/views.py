@@ -13,7 +13,7 @@ ROWS = 50_000
 SLICE_ROWS = 100
 NAME = b"n" * 200
 CHURN_LAPS = 12
-WARM_UP_S = 20
+WARM_UP_WINDOWS_MAX = 40
 random, emails = Random(1), itertools.count(ROWS)
 
 
@@ -73,13 +73,22 @@ def cost_us(server: Server, run: Callable[[], int], seconds: float) -> float:
     return (server.cpu_s() - cpu_s) * 1e6 / requests
 
 
+def warm_up(server: Server, run: Callable[[], int]) -> None:
+    """Repeats a load until three windows in a row are no more than 5% cheaper than the cheapest earlier window."""
+    costs: list[float] = []
+    while len(costs) < 4 or min(costs[-3:]) < 0.95 * min(costs[:-3]):
+        if len(costs) == WARM_UP_WINDOWS_MAX:
+            sys.exit(f"the other database still gets faster: {costs}")
+        costs.append(cost_us(server, run, 10))
+
+
 def peer(server: Server, address: str, pid: str) -> None:
     other = Server(address, [pid])
     try:
         ours, theirs = loads(server), loads(other)
         print("CPU us per request: Starling, the other database, ratio")
         for name in ours:
-            cost_us(other, theirs[name], WARM_UP_S)
+            warm_up(other, theirs[name])
             a, b = cost_us(server, ours[name], 10), cost_us(other, theirs[name], 10)
             print(f"  {a:8.0f} {b:8.0f} {a / b:6.2f}  {name}", flush=True)
     finally:

@@ -100,6 +100,8 @@ impl Setup {
                 .arg("--data-dir")
                 .arg(self.folder.join(&name))
                 .env("STARLING_DEV_CA", self.folder.join("authority"))
+                // With the default interval, a run would end before its writes are repaired.
+                .env("STARLING_ANTI_ENTROPY_INTERVAL", "5s")
                 .env("STARLING_COMMITLOG_SYNC", sync.name());
             servers.push(Server::start(command, address, &self.folder.join(format!("{name}.log")))?);
         }
