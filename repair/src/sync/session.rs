@@ -89,7 +89,7 @@ pub struct SyncSession {
     lacking: VecDeque<VecDeque<(Bytes, bool)>>,
     /// This replica's data that the received rows lacked. It is sent back to the peer.
     send_back: Vec<Partition>,
-    /// Received rows that are applied together with the next response, which can bring other rows of the same writes.
+    /// Received rows that are applied together with a later response, which can bring other rows of the same writes.
     postponed: Vec<Partition>,
     in_flight: Option<PendingRequest>,
     /// Counters by start of the range.
@@ -368,8 +368,9 @@ impl SyncSession {
             }
             (Some(PendingRequest::Take), CompareResponse::Taken(rest, has_more)) => {
                 self.has_skipped |= has_more;
-                let mut apply = self.received(&rest)?;
-                apply.append(&mut self.postponed);
+                let mut apply = std::mem::take(&mut self.postponed);
+                self.postpone_incomplete_partitions(&mut apply)?;
+                apply.extend(self.received(&rest)?);
                 Ok(mutations(store, self.scope, apply))
             }
             (Some(PendingRequest::Journal), CompareResponse::Taken(payloads, _)) => {
