@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
-use starling_node::settings::{Flags, Setting, Settings};
+use starling_node::settings::{Configuration, Flags, Setting, Settings};
 
 /// Below this `memory_limit`, a node has no room for the freed memory that jemalloc keeps for reuse. With large values, that
 /// memory reaches 200 MiB.
@@ -22,15 +22,16 @@ pub struct NodeArguments {
 impl NodeArguments {
     /// Runs the node until it is stopped.
     pub fn run(&self) -> Result<()> {
-        let (settings, remarks) = Settings::load_with_remarks(self.config.as_deref(), &self.flags)?;
+        let (configuration, remarks) = Configuration::load(self.config.as_deref(), &self.flags)?;
+        let settings = configuration.settings();
         if settings.memory_limit.is_some_and(|limit| limit.bytes < TIGHT_MEMORY_BYTES) {
             starling_allocator::return_freed_memory_soon().context("cannot configure jemalloc")?;
         }
         #[allow(clippy::print_stderr, reason = "the node's log has not begun")]
         if !self.damaged_files.is_empty() {
-            eprintln!("{}", starling_node::server::discard_damaged_blocks(&settings, &self.damaged_files)?.join("\n"));
+            eprintln!("{}", starling_node::server::discard_damaged_blocks(settings, &self.damaged_files)?.join("\n"));
         }
-        starling_node::server::run_node_with_remarks(settings, &remarks)
+        starling_node::server::run_configured_node(configuration, &remarks)
     }
 }
 

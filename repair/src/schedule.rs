@@ -78,6 +78,14 @@ impl ComparisonSchedule {
         ComparisonSchedule { settings, entries: BTreeMap::new() }
     }
 
+    /// Changes the interval. No session is then due later than one new interval from now.
+    #[doc(hidden)]
+    pub fn set_interval(&mut self, now_us: u64, interval_us: u64) {
+        if std::mem::replace(&mut self.settings.interval_us, interval_us) > interval_us {
+            self.bring_forward(now_us, 1, |_| true);
+        }
+    }
+
     /// Replaces the set of pairs. For a new pair, `age_us` returns how long ago it was last in sync. The pair is due
     /// when that age reaches the interval, or at once if the age is unknown.
     pub fn set_pairs(&mut self, now_us: u64, pairs: &[Pair], mut age_us: impl FnMut(Pair) -> Option<u64>) {

@@ -4,8 +4,8 @@
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::Value;
-use starling_node::settings::Settings;
 
+use super::settings::{self, set};
 use super::text::{cell, counted};
 use super::{Endpoint, FormatArgument, escaped, operations, plain, show};
 
@@ -24,14 +24,27 @@ pub enum ControlCommand {
     },
     /// Measure this node's tables now, for tablestats and system.size_estimates.
     Refreshsizeestimates,
-    /// List the settings that can be changed while the node runs, with their values.
+    /// List the settings that can be changed while the node runs, with their values and where each value comes from.
     Settings(FormatArgument),
-    /// Change a setting of this node until it restarts.
+    /// Change a setting of this node until it restarts, or of the whole cluster for good.
     Set {
         /// The name of the setting.
         name: String,
         /// The value, as in the settings file.
+        #[arg(allow_negative_numbers = true)]
         value: String,
+        /// Change it on all nodes, including nodes that are down or join later.
+        #[arg(long)]
+        cluster: bool,
+    },
+    /// Take back a change that `set` has made.
+    #[command(alias = "unset")]
+    Reset {
+        /// The name of the setting.
+        name: String,
+        /// Take back the change for all nodes. Each node then uses the value that it was started with.
+        #[arg(long)]
+        cluster: bool,
     },
     /// Change this node's log level until it restarts. Without arguments, restore the level that the node started with.
     Setlogginglevel {
@@ -107,10 +120,11 @@ pub fn run(node: &Endpoint, command: &ControlCommand) -> Result<()> {
             let report = node.get("/v1/reports/disk_usage?refresh=true")?;
             println!("Measured {}.", counted(&report["rows"].as_array().map_or(0, Vec::len).into(), "table"));
         }
-        ControlCommand::Settings(format) => show(&node.get("/v1/settings")?, format.format, |all| {
-            Settings::LIVE.iter().for_each(|name| println!("{name}: {}", cell(&all[name])));
-        })?,
-        ControlCommand::Set { name, value } => set(node, name, value)?,
+        ControlCommand::Settings(format) => settings::list(node, format)?,
+        ControlCommand::Set { name, value, cluster: false } => set(node, name, value)?,
+        ControlCommand::Set { name, value, cluster: true } => settings::change_cluster(node, name, Some(value))?,
+        ControlCommand::Reset { name, cluster: false } => settings::reset(node, name)?,
+        ControlCommand::Reset { name, cluster: true } => settings::change_cluster(node, name, None)?,
         ControlCommand::Setlogginglevel { arguments } => set_log_level(node, arguments)?,
         ControlCommand::Getlogginglevels(format) => show(&node.get("/v1/logging")?, format.format, print_levels)?,
         ControlCommand::Setcompactionthroughput { mebibytes } => set(node, COMPACTION, &format!("{mebibytes}MiB"))?,
@@ -124,12 +138,6 @@ pub fn run(node: &Endpoint, command: &ControlCommand) -> Result<()> {
         ControlCommand::Sethintedhandoffthrottlekb { kibibytes: 0 } => set(node, HINTS, "1GiB")?,
         ControlCommand::Sethintedhandoffthrottlekb { kibibytes } => set(node, HINTS, &format!("{kibibytes}KiB"))?,
     }
-    Ok(())
-}
-
-fn set(node: &Endpoint, name: &str, value: &str) -> Result<()> {
-    let all = node.post(&format!("/v1/settings?name={}&value={}", escaped(name), escaped(value)))?;
-    println!("{name} is {} until this node restarts.", cell(&all[name]));
     Ok(())
 }
 

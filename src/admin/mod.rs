@@ -20,6 +20,7 @@ mod repair;
 mod reports;
 mod restore;
 mod ring;
+mod settings;
 mod snapshots;
 mod status;
 mod text;

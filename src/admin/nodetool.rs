@@ -25,7 +25,7 @@ const UNNEEDED: [(&str, &str); 9] = [
 ];
 
 /// Verbs that Starling cannot carry out, with what to do instead. They fail.
-const UNSUPPORTED: [(&str, &str); 26] = [
+const UNSUPPORTED: [(&str, &str); 27] = [
     ("assassinate", "use `starling admin remove`"),
     (
         "bootstrap join",
@@ -75,9 +75,10 @@ const UNSUPPORTED: [(&str, &str); 26] = [
     ),
     ("setcachecapacity setcachekeystosave", "memory_limit in the settings file sizes the caches"),
     (
-        "settimeout gettimeout getseeds reloadseeds",
-        "change the settings file and restart; system_views.settings lists the values",
+        "settimeout gettimeout setguardrailsconfig getguardrailsconfig",
+        "use `starling admin set --cluster` and `starling admin settings`",
     ),
+    ("getseeds reloadseeds", "change the settings file and restart; system_views.settings lists the values"),
     (
         "setinterdcstreamthroughput getinterdcstreamthroughput",
         "`starling admin setstreamthroughput` applies to all datacenters",

@@ -1,7 +1,9 @@
 //! What an operator who comes from Cassandra does: finding problems, tracing, nodetool's verbs, and the web page.
 
 mod browser;
+mod cluster_settings;
 mod derived_data;
+mod guardrails;
 mod health;
 mod page;
 mod problems;

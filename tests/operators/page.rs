@@ -10,7 +10,8 @@ use super::browser::Browser;
 use super::{Client, settings_file};
 use crate::harness::{Cluster, admin_ok, http, wait_until};
 
-const VIEWS: [&str; 8] = ["overview", "tables", "requests", "clients", "streams", "maintenance", "events", "console"];
+const VIEWS: [&str; 9] =
+    ["overview", "tables", "requests", "clients", "streams", "maintenance", "settings", "events", "console"];
 
 pub(super) fn open_view(browser: &Browser, cluster: &Cluster, view: &str) {
     browser.open(&format!("http://{}:9180/#{view}", cluster.address(0)));
@@ -116,9 +117,13 @@ fn other_sites_cannot_act_through_the_page() {
     let cluster = Cluster::of("page-origin", 1);
     let status = |method, path, headers: &str| http(cluster.address(0), method, path, headers).unwrap().0;
     let foreign = "Origin: https://example.org\r\n";
-    for path in
-        ["/v1/flush", "/v1/compact", "/v1/settings?name=compaction_throughput&value=1MiB", "/v1/logging?level=trace"]
-    {
+    for path in [
+        "/v1/flush",
+        "/v1/compact",
+        "/v1/settings?name=compaction_throughput&value=1MiB",
+        "/v1/settings/cluster?name=scrub_interval&value=1d",
+        "/v1/logging?level=trace",
+    ] {
         assert_eq!(status("POST", path, foreign), 403, "{path}");
     }
     let statement = r#"{"statement": "SELECT * FROM system.local", "consistency": "ONE"}"#;

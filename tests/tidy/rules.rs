@@ -107,7 +107,7 @@ pub const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "starling-settings",
-        may_use: &["starling-catalog", "starling-cql-lite", "starling-format"],
+        may_use: &["starling-catalog", "starling-cql-lite", "starling-format", "starling-ring"],
         never: IMPURE_CRATES,
     },
     Layer {
@@ -276,6 +276,7 @@ pub const FLOORS: &[Floors] = &[
             "shared/snapshot_cut",
             "shared/outbox_admission",
             "shared/idle_marks",
+            "shared/live_settings",
             "shared/view_requests",
             "shared/view_barrier",
             "shared/troubles",

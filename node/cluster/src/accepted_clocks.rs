@@ -5,9 +5,10 @@
 //! nodes compute it from the same log entry, so it orders their writes as the wall clock does. All times are microseconds since 1970.
 
 use serde::{Deserialize, Serialize};
-use starling_format::FormatVersion;
+use starling_format::{FormatVersion, Since};
 
 use super::Metadata;
+use super::settings::LaterFields;
 
 /// Number of acceptances that the metadata keeps. Only the dating of old timestamps needs the earlier ones.
 const KEPT_MAX: usize = 16;
@@ -49,7 +50,7 @@ impl StampLine {
 
 /// The acceptances of a cluster, the latest last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AcceptedClocks(Vec<ClockAcceptance>);
+pub struct AcceptedClocks(Vec<ClockAcceptance>, #[serde(with = "Since::<8>")] pub(crate) LaterFields);
 
 impl AcceptedClocks {
     /// Adds an acceptance.
@@ -93,7 +94,10 @@ mod tests {
     use super::*;
 
     fn accepted(all: &[(i64, i64)]) -> AcceptedClocks {
-        AcceptedClocks(all.iter().map(|&(stamp_us, wall_us)| ClockAcceptance { stamp_us, wall_us }).collect())
+        AcceptedClocks(
+            all.iter().map(|&(stamp_us, wall_us)| ClockAcceptance { stamp_us, wall_us }).collect(),
+            LaterFields::default(),
+        )
     }
 
     #[test]

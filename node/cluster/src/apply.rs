@@ -37,6 +37,7 @@ impl Metadata {
         if let Some(taken) = next.snapshots.last_mut().filter(|snapshot| snapshot.position == entry.position) {
             taken.at_ms = entry.proposed_at_ms;
         }
+        next.note_replaced_settings(self, entry.proposed_at_ms);
         next.check_deciders()?;
         let none = MovedRanges::new();
         let ended = if let Change::RangesMoved(ranges) = &entry.change { ranges } else { &none };
@@ -59,6 +60,7 @@ impl Metadata {
             Change::Roles(change) => {
                 change.schema.iter().try_for_each(|delta| next.change_schema(delta))?;
                 next.roles = Arc::new(change.roles.apply(&next.roles));
+                next.change_settings(&change.roles);
                 change.snapshot.iter().for_each(|new| next.add_automatic_snapshot(new, position));
             }
             Change::Joining { member, replaces } => next.begin_join(member, *replaces)?,

@@ -99,7 +99,10 @@ pub enum ChangeError {
 }
 
 impl ChangeRequest {
-    fn new(summary: String, make: impl Fn(&Metadata) -> Result<Option<Change>, Refusal> + Send + 'static) -> Self {
+    pub(super) fn new(
+        summary: String,
+        make: impl Fn(&Metadata) -> Result<Option<Change>, Refusal> + Send + 'static,
+    ) -> Self {
         ChangeRequest {
             summary: shortened(&summary),
             is_forced: false,

@@ -36,7 +36,7 @@ pub struct Entry {
     pub position: LogPosition,
     /// Unique id of the proposal.
     pub id: EntryId,
-    /// The proposer's wall-clock time in milliseconds since 1970, shown to people only.
+    /// The proposer's wall-clock time in milliseconds since 1970.
     pub proposed_at_ms: i64,
     /// Short description of the change, shown to people only.
     pub summary: String,
@@ -105,7 +105,7 @@ pub enum Change {
     /// A member's part of a snapshot is stored outside the cluster.
     #[serde(with = "VariantSince::<3>")]
     SnapshotStored(StoredPart),
-    /// Changes roles, and with them the schema if both change together.
+    /// Changes roles, and with them the schema if both change together. Also changes the cluster's settings.
     #[serde(with = "VariantSince::<4>")]
     Roles(RolesChange),
     /// The movements of these ranges go back to their first step, because a new replica has stopped answering.
@@ -164,6 +164,7 @@ impl Change {
             Change::SnapshotDropped(_) => "snapshot-dropped",
             Change::SnapshotStored(_) => "snapshot-stored",
             Change::Roles(RolesChange { schema: Some(_), .. }) => "schema",
+            Change::Roles(change) if !change.roles.settings().is_empty() => "setting",
             Change::Roles(_) => "roles",
             Change::Departing(departure) if departure.is_gone => "removing",
             Change::Departing(_) => "leaving",

@@ -50,7 +50,6 @@ impl Settings {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::file::Surroundings;
 
     #[test]
@@ -63,8 +62,9 @@ mod tests {
             (64, "committers: 1\nanti_entropy_cpu_percent: 10", (1, 10)),
         ] {
             let surroundings = Surroundings { cores, ..Surroundings::NONE };
-            let (settings, _) =
-                Settings::read(text, &surroundings, std::iter::empty(), &Vec::new()).expect("valid settings");
+            let (loaded, _) = crate::loading::read(text, &surroundings, std::iter::empty(), &Vec::new(), true)
+                .expect("valid settings");
+            let settings = loaded.settings().clone();
             assert_eq!((settings.committers, settings.anti_entropy_cpu_percent), expected, "{cores} cores: {text}");
         }
     }

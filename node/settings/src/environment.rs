@@ -82,6 +82,9 @@ fn meaning(name: &str, value: &str, declared: &[Setting]) -> Meaning {
     if let Some(setting) = declared.iter().find(|setting| key_of(setting) == given || setting.alias == Some(&given)) {
         return Meaning::Setting(key_of(setting));
     }
+    if let Some(key) = crate::guardrails::keys().find(|key| *key == given) {
+        return Meaning::Setting(key);
+    }
     let flat = |key: &str| key.replace("__", "_").replace('.', "_");
     let mut group_members = declared.iter().filter(|setting| flat(setting.key) == flat(&given));
     if let Some((group, member)) = group_members.find_map(|setting| setting.key.split_once('.')) {

@@ -3,13 +3,16 @@
 
 mod access;
 pub mod audit;
+mod configuration;
 mod conflicts;
 mod cores;
 mod descriptor;
 mod environment;
 mod file;
+mod guardrails;
 mod list;
 mod listed;
+mod loading;
 mod machine_memory;
 #[cfg(test)]
 mod manual;
@@ -18,22 +21,25 @@ mod units;
 mod value;
 
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 pub use access::{Authenticator, Authorizer, Secret};
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
+#[doc(hidden)]
+pub use configuration::Configuration;
 pub use cores::available_processors;
 pub use descriptor::Setting;
 pub use environment::environment_warnings;
 pub use file::Remarks;
-use file::{SettingsFile, Surroundings};
+use file::Surroundings;
+#[doc(hidden)]
+pub use guardrails::{Guardrail, Guardrails, Violation};
 pub use list::{
     AuditLoggingOptions, ClientEncryptionOptions, CommitlogSync, InternodeCompression, LogFormat,
     ServerEncryptionOptions, Settings, StorageEncryptionOptions,
 };
 pub use listed::Listed;
-use machine_memory::MachineMemory;
 use starling_catalog::system::Listing;
 pub use units::{Duration, Size, UnitError};
 use value::Group;
@@ -42,7 +48,7 @@ use value::Group;
 pub type Flags = Vec<(&'static str, Vec<OsString>)>;
 
 impl Settings {
-    /// The settings that can be changed while the node runs.
+    /// The throttles and the other settings that every release can change while the node runs. `starling admin settings` lists more.
     pub const LIVE: [&str; 6] = [
         "anti_entropy_cpu_percent",
         "anti_entropy_throttle",
@@ -64,65 +70,14 @@ impl Settings {
 
     /// As [`Settings::load`]. Also returns the remarks on the file.
     pub fn load_with_remarks(file: Option<&Path>, flags: &Flags) -> Result<(Self, Remarks)> {
-        let text = match file {
-            Some(path) => std::fs::read_to_string(path).with_context(|| format!("settings file {}", path.display()))?,
-            None => String::new(),
-        };
-        let resolve =
-            |name: &str| (name, 0).to_socket_addrs().ok()?.map(|found| found.ip()).min_by_key(IpAddr::is_ipv6);
-        let rack_properties =
-            file.and_then(|path| std::fs::read_to_string(path.with_file_name("cassandra-rackdc.properties")).ok());
-        let memory = MachineMemory::of_process();
-        let container_limit = memory.container_limit.map(|limit| memory.total.map_or(limit, |total| limit.min(total)));
-        let surroundings =
-            Surroundings { resolve: &resolve, rack_properties, container_limit, cores: cores::of_process()? };
-        let read = Self::read(&text, &surroundings, environment::of_process(), flags);
-        match file {
-            Some(path) => read.with_context(|| format!("settings {}", path.display())),
-            None => read,
-        }
+        loading::load(file, flags, false).map(|(loaded, remarks)| (loaded.settings().clone(), remarks))
     }
 
     /// Reads the settings from a file's text and environment variables, and validates them. Host names are not looked up.
     pub fn from_parts(text: &str, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
         let environment = environment.map(|(name, value)| (name, value.into()));
-        Self::read(text, &Surroundings::NONE, environment, &Flags::new()).map(|(settings, _)| settings)
-    }
-
-    fn read(
-        text: &str,
-        surroundings: &Surroundings<'_>,
-        environment: impl Iterator<Item = (String, OsString)>,
-        flags: &Flags,
-    ) -> Result<(Self, Remarks)> {
-        let (declared, variables) = (Self::declared(), environment::settings(environment)?);
-        let mut file = SettingsFile::parse(text, surroundings)?;
-        variables
-            .iter()
-            .map(|variable| variable.key)
-            .chain(flags.iter().map(|(key, _)| *key))
-            .for_each(|key| file.forget(key));
-        let (mut settings, mut given) = file.valid_settings()?;
-        for environment::Variable { name, key, value } in variables {
-            let text = value.into_string().ok().with_context(|| format!("environment variable {name}: no UTF-8"))?;
-            let is_list = declared.iter().any(|setting| setting.key == key && setting.is_list);
-            let texts = if is_list { items(&text) } else { Ok(vec![text.into()]) };
-            if let Err(error) = texts.and_then(|texts| settings.set(key, &texts)) {
-                file.add_problem(format!("environment variable {name}: {error:#}"));
-            }
-            given.push(key.to_owned());
-        }
-        for (key, texts) in flags {
-            settings.set(key, texts)?;
-            given.push((*key).to_owned());
-        }
-        let is_given = |key: &str| given.iter().any(|given| given == key);
-        settings.fit_memory(surroundings.container_limit, is_given);
-        settings.fit_cores(surroundings.cores, is_given);
-        settings.streaming_cpu_limit_enabled |=
-            is_given("streaming_cpu_percent") && !is_given("streaming_cpu_limit_enabled");
-        let remarks = file.finish(&settings, &given)?;
-        Ok((settings, remarks))
+        loading::read(text, &Surroundings::NONE, environment, &Flags::new(), false)
+            .map(|(loaded, _)| loaded.settings().clone())
     }
 
     /// Sets one setting from the text of a flag or environment variable; a list may have several texts.
@@ -250,15 +205,6 @@ fn without_login(url: &str) -> String {
         Some((scheme, rest)) => format!("{scheme}://***@{rest}"),
         None => url.to_owned(),
     }
-}
-
-/// Splits a list in an environment variable, written as `a, b` or, as in the file, `[a, b]`.
-fn items(text: &str) -> Result<Vec<OsString>> {
-    if text.trim_start().starts_with('[') {
-        let items: Vec<String> = serde_saphyr::from_str(text)?;
-        return Ok(items.into_iter().map(OsString::from).collect());
-    }
-    Ok(text.split(',').map(|item| item.trim().into()).collect())
 }
 
 /// Splits a seed such as `db1:7000` or `[::1]:7000` into its host and its port, if it has one.

@@ -1,9 +1,8 @@
 //! Every setting of a node, each declared once. From here come the file's keys, the environment variables, the flags of
 //! `starling node`, the checks, `system_views.settings` and the table in docs/manual/node.md.
 //!
-//! To add a setting, add an entry: its description, `name: type = default`, and optionally its allowed range (`in`), a flag, and
-//! `fixed` if only a node's first start uses it. Give it a section in `manual.rs`. Then `STARLING_BLESS=1 cargo test -p
-//! starling-settings manual` writes the manual's tables.
+//! These structs are released, so they cannot get fields: a new setting belongs to the `Configuration`. After a change of a description,
+//! `STARLING_BLESS=1 cargo test -p starling-settings manual` writes the manual's tables.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;

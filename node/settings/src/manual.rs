@@ -37,7 +37,7 @@ fn row(setting: &Setting) -> String {
     let names = if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) };
     let default = setting.default.as_deref().map(code).unwrap_or_default();
     let range = setting.range.as_ref().map(|(least, most)| format!("{least} to {most}")).unwrap_or_default();
-    let live = if Settings::LIVE.contains(&setting.key) {
+    let live = if crate::configuration::changeable_keys().any(|key| key == setting.key) {
         " Can be [changed while the node runs](#changing-settings-while-a-node-runs)."
     } else {
         ""

@@ -120,8 +120,9 @@ mod tests {
 
     fn in_container(text: &str, limit: Size) -> (Settings, MachineMemory) {
         let surroundings = Surroundings { container_limit: Some(limit), ..Surroundings::NONE };
-        let (settings, _) =
-            Settings::read(text, &surroundings, std::iter::empty(), &Vec::new()).expect("valid settings");
+        let (loaded, _) =
+            crate::loading::read(text, &surroundings, std::iter::empty(), &Vec::new(), true).expect("valid settings");
+        let settings = loaded.settings().clone();
         (settings, MachineMemory { total: Some(gib(64)), container_limit: Some(limit) })
     }
 

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use machine::process::{descriptors, logging, supervision, time_slices};
-use starling_settings::{Remarks, Settings, available_processors};
+use starling_settings::{Configuration, Remarks, Settings, available_processors};
 
 /// How long a node that has stopped waits for blocking calls.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,7 +48,14 @@ pub fn run_node_ignoring(settings: Settings, ignored: &[String]) -> Result<()> {
 }
 
 /// As [`run_node`], and logs the remarks on the settings file.
-pub fn run_node_with_remarks(settings: Settings, Remarks { ignored, warnings }: &Remarks) -> Result<()> {
+pub fn run_node_with_remarks(settings: Settings, remarks: &Remarks) -> Result<()> {
+    run_configured_node(settings.into(), remarks)
+}
+
+/// As [`run_node_with_remarks`], with guardrails.
+#[doc(hidden)]
+pub fn run_configured_node(configuration: Configuration, Remarks { ignored, warnings }: &Remarks) -> Result<()> {
+    let settings = configuration.settings();
     logging::init_logging_as(settings.log_format);
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if !ignored.is_empty() {
@@ -65,7 +72,7 @@ pub fn run_node_with_remarks(settings: Settings, Remarks { ignored, warnings }: 
     let has_name = settings.node_name.is_some();
     let ended = runtime.block_on(async {
         let mut signals = StopSignals::listen()?;
-        let node = start_node(settings).await?;
+        let node = lifecycle::running::start(configuration).await?;
         let ended = tokio::select! {
             ended = until_ended(&node, has_name) => ended,
             reason = supervision::failure() => Err(anyhow::anyhow!(reason)),

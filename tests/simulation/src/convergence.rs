@@ -22,6 +22,7 @@ fn rows_moved(node: &Node) -> u64 {
 impl World {
     pub(crate) fn begin_convergence(&mut self) {
         self.phase = Phase::Convergence;
+        self.check_settings();
         let now = self.now();
         self.trace.add_line(now, format_args!("the replicas begin to converge"));
         // Requests to leave that were under way together may have left too few members for more replicas.

@@ -10,6 +10,7 @@
 mod actions;
 mod availability;
 mod clients;
+mod cluster_settings;
 mod convergence;
 pub mod cost;
 mod ddl;

@@ -262,6 +262,7 @@ impl World {
             let delay_us = self.random.below(run_us);
             self.after(delay_us, Event::Snapshot { node: None });
         }
+        self.plan_setting_changes(run_us);
         self.after(0, Event::WatchHealth);
         if let Some(plan) = &mix.plan {
             self.begin_incident(plan);

@@ -72,6 +72,7 @@ pub(crate) enum Event {
     Fault(Fault),
     CorrectClock { node: usize, restarts: bool },
     AcceptClocks(Option<crate::far_clocks::Command>),
+    ChangeSetting { node: usize, number: usize },
     Operator,
     Upgrade { node: usize },
     CrashJoiner { node: usize },
@@ -89,6 +90,7 @@ impl Event {
             | Event::ShardTime { node, .. }
             | Event::CommitWrite { node, .. }
             | Event::CommitAcknowledge { node, .. }
+            | Event::ChangeSetting { node, .. }
             | Event::Purge { node, .. }
             | Event::ReadTurn { node, .. } => Some(*node),
             _ => None,
@@ -108,7 +110,7 @@ pub(crate) enum Phase {
 
 /// A simulated cluster with its clients and its nemesis.
 pub struct World {
-    seed: u64,
+    pub(crate) seed: u64,
     pub(crate) shape: Shape,
     pub(crate) options: RunOptions,
     pub(crate) random: Random,
@@ -151,6 +153,7 @@ pub struct World {
     pub(crate) snapshot_requests_us: Vec<u64>,
     /// The node that learns of the last snapshot late, and when it does, in simulated microseconds.
     pub(crate) late_for_snapshot: Option<(usize, u64)>,
+    pub(crate) setting_changes: Vec<crate::cluster_settings::SettingChange>,
     pub(crate) join_triggers: Vec<JoinTrigger>,
     pub(crate) moved_ranges: MovedRanges,
     pub(crate) next_request: u64,
@@ -211,6 +214,7 @@ impl World {
             indexes: shape.indexes.clone().map(Indexes::new),
             wiretap: (shape.is_short() || shape.focus.is_some()).then(Wiretap::default),
             ledger: None,
+            setting_changes: Vec::new(),
             workloads: Running::all(workloads, &shape),
             features: BTreeSet::new(),
             has_replicas: !shape.gets_replicas,
@@ -520,6 +524,7 @@ impl World {
             Event::Fault(fault) => self.cause(fault),
             Event::CorrectClock { node, restarts } => self.correct_clock(node, restarts),
             Event::AcceptClocks(command) => self.accept_clocks(command),
+            Event::ChangeSetting { node, number } => self.change_setting(node, number),
             Event::Operator => self.operator_step(),
             Event::Upgrade { node } => self.upgrade(node),
             Event::CrashJoiner { node } => self.crash_joiner(node),

@@ -1,7 +1,6 @@
 //! A client's call: where its response goes, and how it is counted in the metrics.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel;
@@ -36,6 +35,8 @@ pub struct ClientCall {
     pub chooses_timestamps: bool,
     /// An upper bound of the timestamps that the client has seen, if those are too far ahead for this node's clock.
     pub seen_until: Option<u64>,
+    /// The warnings that a successful response gets.
+    warnings: Option<Box<[String]>>,
 }
 
 impl ClientCall {
@@ -62,6 +63,7 @@ impl ClientCall {
             driver_timestamp_us: None,
             chooses_timestamps: false,
             seen_until: None,
+            warnings: None,
         }
     }
 
@@ -80,6 +82,7 @@ impl ClientCall {
             driver_timestamp_us: None,
             chooses_timestamps: false,
             seen_until: None,
+            warnings: None,
         }
     }
 
@@ -98,12 +101,24 @@ impl ClientCall {
             driver_timestamp_us: None,
             chooses_timestamps: false,
             seen_until: None,
+            warnings: None,
         }
     }
 
     /// Moves the call out; the rest that stays behind answers nobody.
     pub fn take(&mut self) -> Self {
-        ClientCall { ticket: self.ticket.take(), audit: self.audit.take(), statement: self.statement.take(), ..*self }
+        ClientCall {
+            ticket: self.ticket.take(),
+            audit: self.audit.take(),
+            statement: self.statement.take(),
+            warnings: self.warnings.take(),
+            ..*self
+        }
+    }
+
+    /// Sets the warnings that a successful response gets.
+    pub fn warn(&mut self, warnings: Vec<String>) {
+        self.warnings = (!warnings.is_empty()).then(|| warnings.into());
     }
 
     /// Counts whether the request arrived at a replica of its data.
@@ -133,9 +148,12 @@ impl ClientCall {
                 _ => 0,
             };
             statement.record(duration_us, (outcome == RequestOutcome::Success).then_some(rows));
-            if duration_us >= context.slow_us.load(Ordering::Relaxed) {
+            if duration_us >= context.live.slow_us.get() {
                 self.note_slow(context, statement, (duration_us, rows), outcome);
             }
+        }
+        if let Some(warnings) = self.warnings.take() {
+            add_warnings(&mut response, warnings.into());
         }
         match (self.ticket.take(), self.trace) {
             (Some(ticket), None) => ticket.respond(response),
@@ -161,6 +179,15 @@ impl ClientCall {
     /// Answers the request with an error.
     pub fn fail(self, context: &Context, error: CqlError) {
         self.respond(context, ClientResponse::Error(error));
+    }
+}
+
+#[cold]
+fn add_warnings(response: &mut ClientResponse, warnings: Vec<String>) {
+    match response {
+        ClientResponse::Error(_) => {}
+        ClientResponse::Warned(_, earlier) => earlier.extend(warnings),
+        _ => *response = std::mem::replace(response, ClientResponse::Void).with_warnings(warnings),
     }
 }
 

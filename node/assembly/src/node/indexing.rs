@@ -17,7 +17,7 @@ impl Node {
     pub fn maintain_indexes(&self, is_disk_low: bool) -> Result<IndexStep, StoreError> {
         let (config, now_s) = (&self.context.config, self.context.wall_s());
         // A lookup carries its coordinator's time. Entries outlive their values until no such lookup can be in flight.
-        let margin_ms = config.settings.range_request_timeout.ms.saturating_add(config.settings.max_clock_skew.ms);
+        let margin_ms = self.context.live.longest_read_ms.get().saturating_add(config.settings.max_clock_skew.ms);
         let expired_s = now_s.saturating_sub_unsigned(margin_ms.div_ceil(1_000));
         let rules = IndexRules { now_s, expired_s, rows_per_step: config.index_rows_per_step, is_disk_low };
         self.context.store.indexer().maintain(&rules)

@@ -8,6 +8,7 @@ mod peers;
 mod purging;
 mod restoring;
 mod routing;
+mod settings;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +20,6 @@ use starling_message::{AdminMessage, Destination, PeerMessage};
 use starling_ordering::time::Stamp;
 use starling_query::plan::{TableMutation, WriteOperation};
 use starling_ring::HostId;
-use starling_settings::Settings;
 use starling_storage::model::{Mutation, Partition};
 use starling_storage::store::{Store, StoreError};
 
@@ -40,7 +40,7 @@ use crate::shared::client::{ClientRequest, ClientTicket, Session};
 use crate::shared::clock::NodeClock;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::config::NodeConfig;
-use crate::shared::context::{Context, slow_us};
+use crate::shared::context::Context;
 use crate::shared::depths::{Depth, Depths};
 use crate::shared::metrics::{RequestMetrics, TransactionMetrics};
 use crate::shared::platform::Platform;
@@ -214,30 +214,6 @@ impl Node {
     /// The traces of this node.
     pub fn traces(&self) -> &Traces {
         &self.context.traces
-    }
-
-    /// The settings in force, with the changes of [`Node::change_settings`].
-    pub fn settings(&self) -> Settings {
-        self.context.live_settings.read().clone()
-    }
-
-    /// Reads the settings in force without copying them.
-    pub fn with_settings<T>(&self, read: impl FnOnce(&Settings) -> T) -> T {
-        read(&self.context.live_settings.read())
-    }
-
-    /// Changes settings until the node restarts. Only [`Settings::LIVE`] have an effect.
-    ///
-    /// # Errors
-    /// That of `change`. Nothing is changed then.
-    pub fn change_settings<E>(&self, change: impl FnOnce(&mut Settings) -> Result<(), E>) -> Result<(), E> {
-        let mut live = self.context.live_settings.write();
-        let mut changed = live.clone();
-        change(&mut changed)?;
-        self.context.store.engine().limit_background_writes(changed.compaction_throughput.bytes);
-        self.context.slow_us.store(slow_us(&changed), Ordering::Relaxed);
-        *live = changed;
-        Ok(())
     }
 
     /// Number of operations in flight, including writes whose client has its answer but that still wait for replicas.

@@ -9,6 +9,7 @@ pub(crate) mod config;
 pub(crate) mod context;
 pub(crate) mod depths;
 pub(crate) mod idle_marks;
+pub(crate) mod live_settings;
 pub(crate) mod mailbox;
 pub mod metrics;
 pub(crate) mod outbox_admission;

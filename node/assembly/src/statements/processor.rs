@@ -12,6 +12,7 @@ use starling_query::system::{PARTITIONER, SNITCH};
 use starling_ring::ConsistencyLevel;
 use uuid::Uuid;
 
+use super::guardrails::Guard;
 use super::prepared::{self, Entry, PreparedStatements, STATEMENT_BYTES_MAX};
 use super::rehearsal;
 use crate::coordinator::Coordinator;
@@ -37,6 +38,7 @@ pub struct QueryProcessor {
     pub(crate) epoch_log: Arc<EpochLog>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
     coordinator: Arc<Coordinator>,
+    pub(crate) guard: Arc<Guard>,
     /// The prepared-statement cache.
     pub(crate) prepared: PreparedStatements,
 }
@@ -52,7 +54,14 @@ impl QueryProcessor {
             context.config.prepared_statements_max,
             context.config.settings.prepared_statements_cache_size.bytes as usize,
         );
-        QueryProcessor { context, epoch_log, anti_entropy, coordinator, prepared }
+        QueryProcessor {
+            guard: Arc::new(Guard::new(context.clone())),
+            context,
+            epoch_log,
+            anti_entropy,
+            coordinator,
+            prepared,
+        }
     }
 
     /// Executes a client's request. The response goes to `ticket`, at once or later, exactly once.
@@ -200,6 +209,14 @@ impl QueryProcessor {
                 BoundValues::Positional(values) => prepared.chooses_timestamps(values.iter()),
                 BoundValues::Named(values) => prepared.chooses_timestamps(values.iter().map(|(_, value)| value)),
             };
+        if self.context.live.has_guardrails() {
+            call.warn(self.guard.check_request(
+                (cluster_state, session),
+                [(prepared, values.clone())],
+                &parameters,
+                &context,
+            )?);
+        }
         let bound = prepared.bind(values, &context)?;
         call.operation = OperationKind::of(&bound, prepared.is_batch());
         if let Some(explain) = prepared.explain {
@@ -386,6 +403,11 @@ impl QueryProcessor {
         call.statement = first.zip(table).map(|(first, table)| counters.of_batch(&first, table));
         call.chooses_timestamps = parts.iter().all(|(prepared, values)| prepared.chooses_timestamps(values.iter()));
         let context = self.bind_context(parameters, true)?;
+        if self.context.live.has_guardrails() {
+            let statements =
+                parts.iter().map(|(prepared, values)| (&**prepared, BoundValues::Positional(values.clone())));
+            call.warn(self.guard.check_request((cluster_state, session), statements, parameters, &context)?);
+        }
         let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
         let operation = plan::bind_batch(kind, parts, &context)?;
         self.sample_partitions(call, &operation, &context);

@@ -6,9 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use starling_catalog::auth::change::is_of_roles;
-use starling_catalog::schema::change::SchemaEffect;
 use starling_cluster::Metadata;
 use starling_cql_lite::ast::Statement;
 use starling_cql_lite::parser::parse_statement;
@@ -74,7 +72,7 @@ impl QueryProcessor {
         let request = if is_of_roles(&statement) {
             rehearsed_request(cluster, session, statement)?
         } else {
-            self.schema_request(cluster, session, statement, Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new()))))
+            self.schema_request(cluster, session, statement, None)
         };
         request.rehearse(metadata).map_err(refusal)
     }

@@ -113,7 +113,7 @@ impl QueryProcessor {
 
     /// Checks a new password by this node's settings; returns a warning if it is weak.
     fn check_password(&self, change: &RolesStatement, password: &str) -> Result<Option<String>, CqlError> {
-        let settings = &self.context.config.settings;
+        let settings = self.context.live.with(Clone::clone);
         let (length, fails, warns) = (
             password.chars().count(),
             usize::from(settings.password_length_fail_threshold),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use starling_catalog::auth::Grants;
@@ -18,6 +19,9 @@ use crate::coordinator::call::ClientCall;
 use crate::shared::client::{ClientResponse, Session};
 use crate::shared::cluster_state::ClusterState;
 
+/// The effect and the warnings of a schema change.
+type EffectSlot = Arc<Mutex<(SchemaEffect, Vec<String>)>>;
+
 impl QueryProcessor {
     /// Proposes a schema change or a truncation to the log; the client is answered when that has ended.
     pub(super) fn change_schema(
@@ -31,7 +35,7 @@ impl QueryProcessor {
             check_schema_change(grants, cluster.schema(), &statement, session.keyspace().as_deref())
         })?;
         let (call, effect) = (call.take(), Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new()))));
-        let request = self.schema_request(cluster, session, statement, effect.clone());
+        let request = self.schema_request(cluster, session, statement, Some(effect.clone()));
         let context = self.context.clone();
         let listener = move |outcome: Result<Arc<Metadata>, ChangeError>| {
             let (effect, warnings) = std::mem::replace(&mut *effect.lock(), (SchemaEffect::Nothing, Vec::new()));
@@ -49,13 +53,13 @@ impl QueryProcessor {
     }
 
     /// The request for the epoch log. `slot` gets the effect and the warnings each time that the change is computed, which happens
-    /// again if other changes come first.
+    /// again if other changes come first. A rehearsal has no slot.
     pub(super) fn schema_request(
         &self,
         cluster: &ClusterState,
         session: &Session,
         statement: Arc<Statement>,
-        slot: Arc<Mutex<(SchemaEffect, Vec<String>)>>,
+        slot: Option<EffectSlot>,
     ) -> ChangeRequest {
         let keyspace = session.keyspace();
         let (actor, is_unrestricted) = (session.role(), session.is_unrestricted());
@@ -68,6 +72,7 @@ impl QueryProcessor {
         let may_lose_tables =
             is_truncation || matches!(*statement, Statement::DropTable(_) | Statement::DropKeyspace(_));
         let (creator, node) = (actor.clone(), self.context.clone());
+        let (guard, is_recorded) = (self.guard.clone(), AtomicBool::new(slot.is_none()));
         let request = ChangeRequest::schema_by(&summary, creator, move |metadata: &Metadata| {
             // The permission may have been taken away since.
             if let Some(actor) = &actor {
@@ -80,6 +85,14 @@ impl QueryProcessor {
             }
             let context = ChangeContext { new_uuid, datacenters: &datacenters };
             let mut outcome = starling_query::ddl::apply(&metadata.schema, keyspace.as_deref(), &statement, &context)?;
+            if actor.as_ref().is_none_or(|role| !metadata.roles.is_superuser(role)) {
+                outcome.warnings.extend(guard.check_schema_change(
+                    actor.as_deref(),
+                    &statement,
+                    [&metadata.schema, &outcome.schema],
+                    &is_recorded,
+                )?);
+            }
             if !metadata.can_read_ranges() {
                 outcome.schema.make_default_indexes_exact();
             }
@@ -88,13 +101,20 @@ impl QueryProcessor {
             }
             outcome.schema.stamp_streams(&metadata.schema, node.clock.peek(), metadata.epoch());
             let changed = outcome.effect != SchemaEffect::Nothing;
-            *slot.lock() = (outcome.effect, outcome.warnings);
+            if let Some(slot) = &slot {
+                *slot.lock() = (outcome.effect, outcome.warnings);
+            }
             Ok(changed.then_some(outcome.schema))
         });
         let request = if is_truncation { request.with_all() } else { request };
-        let settings = &self.context.config.settings;
-        let has_snapshot = may_lose_tables && settings.auto_snapshot;
-        if has_snapshot { request.with_automatic_snapshot(settings.auto_snapshot_ttl.ms) } else { request }
+        match self
+            .context
+            .live
+            .with(|settings| (may_lose_tables && settings.auto_snapshot).then_some(settings.auto_snapshot_ttl))
+        {
+            Some(ttl) => request.with_automatic_snapshot(ttl.ms),
+            None => request,
+        }
     }
 }
 

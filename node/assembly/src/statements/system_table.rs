@@ -50,7 +50,8 @@ impl QueryProcessor {
         let is_of_transfers = operation.table().name == "transfers";
         let transfers = if is_of_transfers { self.anti_entropy.transfers() } else { Vec::new() };
         let is_of_settings = operation.table().name == "settings";
-        let settings = if is_of_settings { self.context.live_settings.read().listing() } else { Vec::new() };
+        let settings =
+            if is_of_settings { self.context.live.with_configuration(|all| all.listing()) } else { Vec::new() };
         let is_of_indexes = matches!(
             (operation.table().keyspace.as_str(), operation.table().name.as_str()),
             ("system_views", "indexes" | "sai_column_indexes") | ("system", "IndexInfo")

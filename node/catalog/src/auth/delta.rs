@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use starling_format::Since;
 
 use super::{AddressRange, Role, Roles};
 
@@ -16,6 +17,9 @@ pub struct RolesDelta {
     roles: Put<Arc<Role>>,
     identities: Put<String>,
     cidr_groups: Put<BTreeSet<AddressRange>>,
+    /// The changes of the cluster's settings. They travel here because the released kinds of log entries cannot grow.
+    #[serde(with = "Since::<8>")]
+    settings: Put<String>,
 }
 
 impl RolesDelta {
@@ -25,7 +29,20 @@ impl RolesDelta {
             roles: difference(&from.by_name, &to.by_name),
             identities: difference(&from.identities, &to.identities),
             cidr_groups: difference(&from.cidr_groups, &to.cidr_groups),
+            settings: Put::new(),
         }
+    }
+
+    /// A change of one of the cluster's settings. `None` resets the setting.
+    #[doc(hidden)]
+    pub fn of_setting(key: String, text: Option<String>) -> Self {
+        RolesDelta { settings: [(key, text)].into(), ..RolesDelta::default() }
+    }
+
+    /// The changes of the cluster's settings.
+    #[doc(hidden)]
+    pub fn settings(&self) -> &BTreeMap<String, Option<String>> {
+        &self.settings
     }
 
     /// Whether nothing differs.

@@ -10,6 +10,7 @@ mod elements;
 mod errors;
 mod explain;
 mod expressions;
+mod footprint;
 mod key_text;
 mod keys;
 mod materialized_view;
@@ -25,6 +26,8 @@ mod variables;
 pub(crate) use elements::virtual_table_cells;
 pub use explain::{counted, path_text};
 pub use expressions::timeuuid;
+#[doc(hidden)]
+pub use footprint::Footprint;
 pub use key_text::{partition_key_of, partition_key_text};
 pub(crate) use materialized_view::check_views;
 pub use materialized_view::{NewEntries, RowFetch, Standing, StoredEntry, ViewPlan, scan_command};

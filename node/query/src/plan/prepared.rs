@@ -9,6 +9,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
 use super::errors::invalid;
+use super::footprint::Footprint;
 use super::modification::batch::{self, BatchPlan};
 use super::modification::condition::Precondition;
 use super::modification::conditional::ConditionalWrite;
@@ -278,6 +279,29 @@ impl Prepared {
     /// Whether the statement is allowed in a BATCH message: INSERT, UPDATE or DELETE.
     pub fn is_modification(&self) -> bool {
         matches!(self.plan, Plan::Modification(_)) && self.explain.is_none()
+    }
+
+    /// Adds the statement with these values to the footprint of its request.
+    ///
+    /// # Errors
+    /// `Invalid` for wrong values.
+    #[doc(hidden)]
+    pub fn measure(
+        &self,
+        values: BoundValues,
+        context: &BindContext,
+        footprint: &mut Footprint,
+    ) -> Result<(), CqlError> {
+        let mut values = values.resolve(&self.variables)?;
+        expand_json(self.plan.modifications(), &mut values, context)?;
+        let entropy = Entropy::new(context.entropy);
+        let environment = context.environment(&values, &entropy);
+        match &self.plan {
+            Plan::Select(select) => footprint.add_select(select, &environment, context.page_size)?,
+            Plan::Batch(batch) => footprint.add_attributes(&batch.attributes, &environment)?,
+            _ => {}
+        }
+        self.plan.modifications().iter().try_for_each(|plan| footprint.add_modification(plan, &environment))
     }
 
     /// Binds values to the statement's variables.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::{SettingsFile, Surroundings};
-use crate::{Setting, Settings, Size};
+use crate::{Setting, Settings, Size, guardrails};
 
 /// The names of Cassandra's other settings, without the units that they had before version 4.1.
 const CASSANDRA_KEYS: &str = include_str!("cassandra_keys.txt");
@@ -28,6 +28,11 @@ const UNIT_ENDINGS: [(&str, &str); 9] = [
     ("_mb", "MiB"),
 ];
 
+/// The known keys that [`Settings`] lacks.
+fn other_keys<'a>() -> impl Iterator<Item = &'a str> {
+    CASSANDRA_KEYS.split_whitespace().chain([guardrails::ENFORCED])
+}
+
 /// The present name of a key, and the unit that its old name implies.
 fn modern_name(key: &str) -> (String, &'static str) {
     let stripped = UNIT_ENDINGS.iter().find_map(|(ending, unit)| Some((key.strip_suffix(ending)?, *unit)));
@@ -44,7 +49,7 @@ fn whole_number(value: &Value) -> Option<u64> {
 }
 
 /// Cassandra reads these words as booleans, also with quotes and in any letter case.
-pub(super) fn boolean(value: &Value) -> Option<bool> {
+pub(crate) fn boolean(value: &Value) -> Option<bool> {
     match value.as_str().map(str::to_lowercase).as_deref() {
         Some("true" | "yes" | "on") => Some(true),
         Some("false" | "no" | "off") => Some(false),
@@ -69,7 +74,7 @@ impl SettingsFile<'_> {
             let (name, unit) = modern_name(&key);
             if let Some(setting) = declared.iter().find(|setting| setting.alias == Some(&key)) {
                 self.rename(&key, setting.key, value);
-            } else if CASSANDRA_KEYS.split_whitespace().any(|known| known == key || known == name) {
+            } else if other_keys().any(|known| known == key || known == name) {
                 self.ignored.push((key, value));
             } else if unit.is_empty() && name == "partition_size_warn_threshold" {
                 self.rename(&key, &name, value);
@@ -80,7 +85,7 @@ impl SettingsFile<'_> {
             } else if !unit.is_empty() && keys.contains(&name.as_str()) {
                 self.complain(&key, format!("{key} has to be a number, because its name has the unit"));
             } else {
-                self.complain_of_unknown(&key, CASSANDRA_KEYS.split_whitespace().chain(top_level()));
+                self.complain_of_unknown(&key, other_keys().chain(top_level()));
             }
         }
         self.remove_quotes(&declared);
@@ -89,6 +94,18 @@ impl SettingsFile<'_> {
         self.translate_audit_options();
         self.translate_seeds();
         self.read_rack_properties(surroundings.rack_properties.as_deref().unwrap_or_default());
+    }
+
+    /// Takes the guardrails out of the ignored keys. Returns each with its value as text.
+    pub fn take_guardrails(&mut self) -> Vec<(&'static str, String)> {
+        let mut taken = Vec::new();
+        self.ignored.retain(|(given, value)| {
+            let (name, unit) = modern_name(given);
+            let key = guardrails::keys().find(|key| *key == name);
+            taken.extend(key.map(|key| (key, value.as_str().map_or_else(|| value.to_string(), str::to_owned) + unit)));
+            key.is_none()
+        });
+        taken
     }
 
     fn rename(&mut self, given: &str, key: &str, value: Value) {

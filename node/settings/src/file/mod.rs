@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::value::{Group, from_yaml};
 use crate::{Settings, Size};
+pub(crate) use cassandra::boolean;
 
 /// An unknown key is taken for a misspelling of a known key that is at least this similar, on a scale from 0 to 1.
 const SIMILARITY_MIN: f64 = 0.7;
@@ -136,6 +137,10 @@ impl<'a> SettingsFile<'a> {
     /// Notes a problem from outside the file, so that it is reported together with the others.
     pub fn add_problem(&mut self, message: String) {
         self.problems.push((None, message));
+    }
+
+    pub fn add_warning(&mut self, key: &'static str, message: String) {
+        self.warnings.push((key, message));
     }
 
     /// The name by which the file has given a setting.

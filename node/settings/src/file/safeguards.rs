@@ -89,19 +89,19 @@ fn advice(key: &str, value: &Value, settings: &Settings, given: &[String]) -> Op
     matters.then_some(advice)
 }
 
-/// Like [`advice`], for Cassandra's guardrails.
+/// Like [`advice`], for Cassandra's guardrails. `starling node` reads those, but [`Settings::load`] cannot.
 fn guardrail_advice(key: &str, value: &Value, is_on: bool) -> Option<&'static str> {
     let (matters, advice) = match key {
         "drop_truncate_table_enabled" | "drop_keyspace_enabled" | "alter_table_enabled" => {
-            (!is_on, "Starling has no such guardrail. Use permissions, and remove the key")
+            (!is_on, "this program has no guardrails. Use permissions, and remove the key")
         }
         "partition_denylist_enabled" => (is_on, "Starling has no denylist of partitions"),
         "write_consistency_levels_disallowed" | "read_consistency_levels_disallowed" => (
             value.as_array().is_none_or(|levels| !levels.is_empty()),
-            "Starling has no such guardrail. Remove the key to agree",
+            "this program has no guardrails. Remove the key to agree",
         ),
         "minimum_replication_factor_fail_threshold" => {
-            (value.as_i64().is_none_or(|factor| factor > 1), "Starling has no such guardrail. Remove the key to agree")
+            (value.as_i64().is_none_or(|factor| factor > 1), "this program has no guardrails. Remove the key to agree")
         }
         _ => return None,
     };

@@ -13,7 +13,9 @@ fn load_with_remarks(text: &str, rack_properties: Option<&str>) -> Result<(Setti
     let resolve = |name: &str| (name == "localhost").then_some([127, 0, 0, 1].into());
     let surroundings =
         Surroundings { resolve: &resolve, rack_properties: rack_properties.map(str::to_owned), ..Surroundings::NONE };
-    Settings::read(text, &surroundings, std::iter::empty(), &Flags::new()).map_err(|error| error.to_string())
+    crate::loading::read(text, &surroundings, std::iter::empty(), &Flags::new(), false)
+        .map(|(loaded, remarks)| (loaded.settings().clone(), remarks))
+        .map_err(|error| error.to_string())
 }
 
 #[test]

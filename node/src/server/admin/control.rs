@@ -1,4 +1,4 @@
-//! The routes that change how this node runs: flushes, compactions, settings and the log level. A restart undoes the last two.
+//! The routes that change how this node runs: flushes, compactions and the log level.
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde_json::{Value, json};
 use starling_ring::Token;
-use starling_settings::Settings;
 
 use super::reports::{member_cluster_state, named_tables};
 use super::{answer, from_web_page, refused, text};
@@ -22,12 +21,12 @@ pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()
         .route("/v1/flush", post(|state, query, headers| change(state, query, headers, flush)))
         .route("/v1/compact", post(|state, query, headers| change(state, query, headers, compact)))
-        .route("/v1/settings", get(settings).post(|state, query, headers| change(state, query, headers, set)))
         .route(
             "/v1/logging",
             get(log_filter).post(|state, query, headers| change(state, query, headers, set_log_level)),
         )
-        .with_state(reports)
+        .with_state(reports.clone())
+        .merge(super::settings::routes(reports.node.clone()))
 }
 
 type Change = fn(&Reports, Option<&str>) -> Result<Value, Refused>;
@@ -75,29 +74,6 @@ fn compact(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
         Report { outcome, progress: json!({ "ranges_left": ranges }) }
     });
     Ok(json!({ "operation": operation.to_string(), "tables": tables.len() }))
-}
-
-async fn settings(State(reports): State<Arc<Reports>>) -> axum::Json<Value> {
-    axum::Json(live_settings(&reports))
-}
-
-fn live_settings(reports: &Reports) -> Value {
-    reports.node.settings().listing().into_iter().filter(|(name, _)| Settings::LIVE.contains(name)).collect()
-}
-
-fn set(reports: &Reports, query: Option<&str>) -> Result<Value, Refused> {
-    let [name, value] = ["name", "value"].map(|argument| text(query, argument).unwrap_or_default());
-    let wrong = |error: String| Refused::new(StatusCode::BAD_REQUEST, error);
-    if !Settings::LIVE.contains(&name.as_str()) {
-        return Err(wrong(format!(
-            "{name} cannot be changed while the node runs; these settings can: {}",
-            Settings::LIVE.join(", ")
-        )));
-    }
-    let changed = reports.node.change_settings(|settings| settings.set_live(&name, &value));
-    changed.map_err(|error| wrong(format!("{error:#}")))?;
-    tracing::info!("{name} is {value} until the node restarts");
-    Ok(live_settings(reports))
 }
 
 async fn log_filter() -> axum::Json<Value> {

@@ -11,6 +11,7 @@ mod operations;
 mod page;
 mod pass_on;
 mod reports;
+mod settings;
 
 use std::net::SocketAddr;
 use std::pin::Pin;

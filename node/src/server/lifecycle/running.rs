@@ -12,7 +12,7 @@ use starling_format::FormatVersion;
 use starling_links::hello::Greeting;
 use starling_links::{Inbox, Links};
 use starling_ring::Member;
-use starling_settings::{CommitlogSync, Settings, available_processors};
+use starling_settings::{CommitlogSync, Configuration, Settings, available_processors};
 use starling_storage::committer::CommitterLimits;
 use starling_storage::engine::{Engine, Space};
 use starling_storage::hints::HintLimits;
@@ -69,6 +69,11 @@ pub struct Running {
 /// Starts a node. Returns once it listens for other nodes and for admin requests; [`Running::ready`] waits until it
 /// accepts clients.
 pub async fn start_node(settings: Settings) -> Result<Running> {
+    start(settings.into()).await
+}
+
+pub(in crate::server) async fn start(configuration: Configuration) -> Result<Running> {
+    let settings = configuration.settings().clone();
     settings.validate()?;
     settings.open_doors().iter().for_each(|door| tracing::warn!("{door}"));
     crate::server::machine::security::file_permissions::restrict(&settings);
@@ -96,11 +101,7 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     let audit = audit.transpose().context("the audit log")?;
     let shards = shard_count(&settings);
     let world = World::new(links.clone(), store.clone(), committers, shards, disk, audit, &settings)?;
-    let mut config = ClusterConfig { format_version_max, ..ClusterConfig::default() };
-    config.gossip.phi_convict_threshold = settings.phi_convict_threshold;
-    config.founding_seeds = settings.founding_seeds.into();
-    config.join_with_tables_expires_ms = settings.joining_node_timeout.ms;
-    config.accepts_data_loss = settings.accept_data_loss;
+    let config = cluster_config(&settings, format_version_max);
     let cluster = Cluster::new(config, identity, stored.log, clock::monotonic_us() / 1_000);
     let platform: Arc<dyn Platform> = world.clone();
     // Operation numbers are above those of all earlier starts.
@@ -114,6 +115,8 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
         first_sequence,
         stored.clock_ceiling,
     );
+    node.configure(configuration);
+    node.configuration().guardrails().enforcement_warning().inspect(|warning| tracing::warn!("{warning}"));
     let node = Arc::new(node);
     world.attach(&node);
     tell_cluster(&node, &links);
@@ -134,6 +137,15 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     running.watch_files_and_names(settings);
     running.spawn_timers();
     Ok(running)
+}
+
+fn cluster_config(settings: &Settings, format_version_max: FormatVersion) -> ClusterConfig {
+    let mut config = ClusterConfig { format_version_max, ..ClusterConfig::default() };
+    config.gossip.phi_convict_threshold = settings.phi_convict_threshold;
+    config.founding_seeds = settings.founding_seeds.into();
+    config.join_with_tables_expires_ms = settings.joining_node_timeout.ms;
+    config.accepts_data_loss = settings.accept_data_loss;
+    config
 }
 
 /// Opens the data directory. A node with a `node_name` that has left its cluster starts empty, because restarting such

@@ -281,6 +281,14 @@ impl Script {
         Err("a node does not answer".into())
     }
 
+    /// Changes or resets a setting of the cluster through node 0, and gives the nodes a second to adopt the entry.
+    pub fn set(&mut self, key: &str, value: Option<&str>) {
+        let request = ChangeRequest::setting(key.to_owned(), value.map(str::to_owned));
+        self.node(0).expect("node 0 runs").epoch_log.change(request, Box::new(|_| ()));
+        self.world.carry_out(0);
+        self.run_for(1_000);
+    }
+
     /// Whether any node has Paxos state or outcomes of requests.
     pub fn has_companion_data(&self) -> bool {
         self.world.machines.iter().any(|machine| super::ending::companion_data(machine, |_| true).is_some())

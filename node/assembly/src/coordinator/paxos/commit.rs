@@ -55,7 +55,7 @@ impl Proposer {
         }
         // Only this node is left to commit, if it is a replica.
         let own = voters.replicas.iter().filter(|replica| others.contains(&replica.host)).copied().collect();
-        let gather = Gather::all(own, self.dispatcher.now_ms() + self.context.config.settings.write_request_timeout.ms);
+        let gather = Gather::all(own, self.dispatcher.now_ms() + self.context.live.write_timeout_ms.get());
         let fence = *fence;
         self.leave_queue(&mut round.transaction, turn);
         self.dispatcher.step(gather, fence, &request, round.trace(), turn, move |this, gather, turn| {

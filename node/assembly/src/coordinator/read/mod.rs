@@ -326,18 +326,16 @@ impl Coordinator {
                 return call.fail(context, error);
             }
         };
-        let settings = &context.config.settings;
+        let live = &context.live;
         let (timeout_ms, is_arrival_counted) = match &purpose {
-            Purpose::Rows(rows, _) if rows.operation().is_single_partition() => {
-                (settings.read_request_timeout.ms, false)
-            }
+            Purpose::Rows(rows, _) if rows.operation().is_single_partition() => (live.read_timeout_ms.get(), false),
             Purpose::Rows(rows, _) => {
                 call.count_arrival(context, Locality::Several);
                 let is_scan = rows.operation().is_scan();
-                (if is_scan { settings.range_request_timeout.ms } else { settings.read_request_timeout.ms }, true)
+                (if is_scan { live.range_timeout_ms.get() } else { live.read_timeout_ms.get() }, true)
             }
             // A write counts its own request.
-            Purpose::Lists(..) | Purpose::Stored(_) => (settings.read_request_timeout.ms, true),
+            Purpose::Lists(..) | Purpose::Stored(_) => (live.read_timeout_ms.get(), true),
         };
         let run = ReadRun {
             serial,

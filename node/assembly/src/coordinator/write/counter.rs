@@ -123,7 +123,7 @@ impl Counters {
             Err(error) => return call.fail(context, error),
         };
         context.metrics.transactions.counter_updates.fetch_add(1, Ordering::Relaxed);
-        let deadline_ms = call.began_us / 1_000 + context.config.settings.write_request_timeout.ms;
+        let deadline_ms = call.began_us / 1_000 + context.live.write_timeout_ms.get();
         let trace = call.trace;
         let state = Mutex::new(Progress { call, warnings, remaining: legs.len(), error: None });
         let call = Arc::new(CounterCall { level, partitions: legs.len(), trace, state });

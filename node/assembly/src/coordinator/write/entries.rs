@@ -94,7 +94,8 @@ impl Dispatcher {
         let Some(until) = self.context.clock.future_until().filter(|_| !write.entries.is_empty()) else {
             return self.send_entries(write, turn, then);
         };
-        let lifting = Lifting { liftable: Liftable::All, level, since: None, until, deadline_ms: write.deadline_ms };
+        let (deadline_ms, timeout_ms) = (write.deadline_ms, self.context.live.write_timeout_ms.get());
+        let lifting = Lifting { liftable: Liftable::All, level, since: None, until, deadline_ms, timeout_ms };
         let entries = std::mem::take(&mut write.entries);
         let then = move |this: &Coordinator, lifted, turn: &mut WorkBatch| match lifted {
             Ok((entries, _)) => this.dispatcher.send_entries(EntryWrite { entries, ..write }, turn, then),

@@ -58,6 +58,8 @@ pub(super) struct Lifting {
     pub until: Stamp,
     /// The monotonic time at which the write times out, in milliseconds.
     pub deadline_ms: u64,
+    /// The timeout from which that deadline was computed.
+    pub timeout_ms: u64,
 }
 
 /// The mutations to write, with the level that they need; or a definite refusal.
@@ -187,7 +189,7 @@ impl Coordinator {
                 return self.give_up_lookup(lookup, turn);
             }
         }
-        let is_late = deadline_ms - now_ms < self.context.config.settings.write_request_timeout.ms / 2;
+        let is_late = deadline_ms - now_ms < lookup.write.0.timeout_ms / 2;
         if is_late
             && lookup.resume.is_some()
             && let Some(conflicts) = self.conflicts_of_unread_rows(&lookup)
@@ -264,8 +266,8 @@ fn note_conflict(conflicts: &mut BTreeMap<i64, i64>, written_us: i64, stored_us:
 impl Lookup {
     /// The driver's time goes on during the read. The writes of other drivers meanwhile are not from the future.
     fn follow_former_time(&mut self, context: &Context) {
-        let Lifting { since: Some(since), deadline_ms, .. } = self.write.0 else { return };
-        let began_us = (deadline_ms - context.config.settings.write_request_timeout.ms) * 1_000;
+        let Lifting { since: Some(since), deadline_ms, timeout_ms, .. } = self.write.0 else { return };
+        let began_us = (deadline_ms - timeout_ms) * 1_000;
         self.future_us = timestamp_us(since + context.now().us.saturating_sub(began_us))..=*self.future_us.end();
     }
 

@@ -32,8 +32,9 @@ pub(crate) fn checked_legs(
     }
     let legs = write.mutations.into_iter().map(|mutation| write_leg(context, cluster, mutation, level));
     let legs = legs.collect::<Result<Vec<WriteLeg>, CqlError>>()?;
-    let warnings =
-        extent.map_or(Ok(Vec::new()), |extent| check_batch(&context.config.settings, &legs, write.kind, &extent))?;
+    let warnings = extent.map_or(Ok(Vec::new()), |extent| {
+        context.live.with(|settings| check_batch(settings, &legs, write.kind, &extent))
+    })?;
     if legs.len() > 1 {
         check_queued_size(&legs)?;
     }

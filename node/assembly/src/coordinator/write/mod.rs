@@ -88,14 +88,14 @@ impl Coordinator {
         match until.filter(|_| !write.mutations.is_empty()) {
             None => self.begin_write(cluster, call, write, level, now_us, Origin::Client(level)),
             Some(until) => {
-                let deadline_ms = now_us / 1_000 + self.context.config.settings.write_request_timeout.ms;
+                let timeout_ms = self.context.live.write_timeout_ms.get();
                 let liftable =
                     if call.chooses_timestamps { Liftable::None } else { Liftable::Defaults(call.driver_timestamp_us) };
                 self.write_over_future_data(
                     cluster,
                     call,
                     write,
-                    Lifting { liftable, level, since, until, deadline_ms },
+                    Lifting { liftable, level, since, until, deadline_ms: now_us / 1_000 + timeout_ms, timeout_ms },
                 );
             }
         }
@@ -149,7 +149,7 @@ impl Coordinator {
             Err(error) => return call.fail(context, error),
         };
         let now_ms = now_us / 1_000;
-        let deadline_ms = now_ms + context.config.settings.write_request_timeout.ms;
+        let deadline_ms = now_ms + context.live.write_timeout_ms.get();
         match self.dispatcher.prepare_write(cluster, legs, origin) {
             Ok(Prepared::Ready(legs)) => {
                 self.in_turn(|turn| self.send_write(cluster, (legs, kind), run, (now_ms, deadline_ms), turn))

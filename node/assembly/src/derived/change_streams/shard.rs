@@ -213,7 +213,7 @@ impl Shard {
     }
 
     fn send_append(&mut self, tick: &Tick, draft: &Draft) {
-        let timeout_ms = tick.context.config.settings.write_request_timeout.ms << self.timeouts.min(DOUBLINGS_MAX);
+        let timeout_ms = tick.context.live.write_timeout_ms.get() << self.timeouts.min(DOUBLINGS_MAX);
         self.deadline_ms = tick.now_ms + timeout_ms;
         let (shard, then) = ((self.table, self.number), self.reporter(tick, Outcome::Appended));
         tick.coordinator.append_changes(tick.cluster, shard, draft.append.clone(), self.deadline_ms, then);

@@ -86,7 +86,7 @@ fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
     }
     let settings = &context.config.settings;
     // A query that has begun by now must find the entries until it ends, because it may have passed the new places of their rows.
-    let query_s = settings.range_request_timeout.ms.max(settings.read_request_timeout.ms).div_ceil(1_000);
+    let query_s = context.live.longest_read_ms.get().div_ceil(1_000);
     let linger_s = settings.max_clock_skew.ms.div_ceil(1_000)
         + 1
         + query_s.saturating_sub(work.plan.table.tombstone_grace_s().into());
@@ -102,7 +102,7 @@ fn judge_read_rows(work: &mut Work<'_>, mut judging: Judging) {
 /// Begins the second pass with the entries that are old enough.
 fn judge_unmatched(work: &mut Work<'_>, mut entries: Vec<StoredEntry>, now_s: i64) {
     let (context, cluster, now_ms) = (&*work.job.context, work.cluster, work.now_ms());
-    let age_s = IN_FLIGHT_S + 2 * context.watermark.margin_s.unsigned_abs();
+    let age_s = IN_FLIGHT_S + 2 * context.write_margin_s();
     let troubles = context.troubles.present();
     let is_well =
         |index: &u16| cluster.topology().member(*index).is_some_and(|member| !troubles.contains_key(&member.host_id));

@@ -29,7 +29,7 @@ impl ClockSteps {
         if self.lead_us.get_or_insert(lead_us).abs_diff(lead_us) <= context.config.settings.max_clock_skew.ms * 1_000 {
             return false;
         }
-        let settled_us = now_us + context.watermark.margin_s.unsigned_abs() * 1_000_000;
+        let settled_us = now_us + context.write_margin_s() * 1_000_000;
         *self = ClockSteps { lead_us: Some(lead_us), settled_us, has_checked_horizons: false };
         true
     }

@@ -227,9 +227,10 @@ impl AntiEntropy {
         if self.foreground_requests.swap(0, Ordering::Relaxed) > IDLE_REQUESTS_MAX {
             self.under_load_until_us.store(context.now().us + UNDER_LOAD_FOR_US, Ordering::Relaxed);
         }
-        let settings = context.live_settings.read();
-        let limit = || (u64::from(settings.streaming_cpu_percent) * context.platform.cores() as u64).min(100);
-        let percent = if settings.streaming_cpu_limit_enabled { limit() } else { 100 };
+        let (is_limited, limit_percent) =
+            context.live.with(|settings| (settings.streaming_cpu_limit_enabled, settings.streaming_cpu_percent));
+        let limit = || (u64::from(limit_percent) * context.platform.cores() as u64).min(100);
+        let percent = if is_limited { limit() } else { 100 };
         self.metrics.stream_share_percent.store(percent, Ordering::Relaxed);
     }
 

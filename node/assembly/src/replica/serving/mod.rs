@@ -206,8 +206,7 @@ impl Replica {
 
     /// Carries out a deferred read of another coordinator.
     pub fn on_pending_read(&self, read: &PendingRead, deferral: Deferral) {
-        let config = &self.context.config;
-        let timeout_ms = config.settings.range_request_timeout.ms.max(config.settings.read_request_timeout.ms);
+        let timeout_ms = self.context.live.longest_read_ms.get();
         if self.context.now().us.saturating_sub(read.came_us) >= timeout_ms.saturating_mul(1_000) {
             // The coordinator has given up waiting.
             self.context.metrics.late_reads.fetch_add(1, Ordering::Relaxed);

@@ -21,7 +21,7 @@ impl StampTime {
     /// Takes the acceptances of the newest metadata. Returns whether they have changed.
     pub fn adopt(&self, accepted: &AcceptedClocks) -> bool {
         let mut known = self.accepted.write();
-        let is_new = *known != *accepted;
+        let is_new = known.last() != accepted.last();
         known.clone_from(accepted);
         self.offset_us.store(accepted.line().offset_us, Ordering::Release);
         is_new

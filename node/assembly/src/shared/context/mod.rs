@@ -13,7 +13,6 @@ use starling_message::{Destination, PeerMessage, ReplicaAnswer, ReplyTo, TraceMe
 use starling_ordering::time::Stamp;
 use starling_planted::{Limit, limit};
 use starling_ring::HostId;
-use starling_settings::Settings;
 use starling_settings::audit::AuditFilter;
 use starling_sharded_lock::ShardedLock;
 use starling_storage::model::{ReadCommand, TableId};
@@ -24,6 +23,7 @@ use super::clock::NodeClock;
 use super::cluster_state::ClusterState;
 use super::config::NodeConfig;
 use super::idle_marks::IdleMarks;
+use super::live_settings::LiveSettings;
 use super::metrics::RequestMetrics;
 use super::outbox_admission::Admission;
 use super::paging_key::PagingKey;
@@ -64,10 +64,8 @@ pub(crate) struct Context {
     pub metrics: RequestMetrics,
     pub statistics: Statistics,
     pub traces: Traces,
-    /// The settings with the changes since the start. Requests use `config`, which needs no lock.
-    pub live_settings: ShardedLock<Settings>,
-    /// The duration from which a request counts as slow, in microseconds.
-    pub slow_us: AtomicU64,
+    /// The settings in force. `config` has the settings of the start.
+    pub live: LiveSettings,
     /// Chooses what is written to the audit log; `None` if there is none.
     pub audit: Option<AuditFilter>,
     /// The newest cluster state; `None` before the node is a member of a cluster.
@@ -96,8 +94,7 @@ impl Context {
         Context {
             statistics: Statistics::default(),
             traces: Traces::default(),
-            live_settings: ShardedLock::new(config.settings.clone()),
-            slow_us: AtomicU64::new(slow_us(&config.settings)),
+            live: LiveSettings::new(config.settings.clone(), store.clone()),
             view_requests: ViewRequests::new(platform.clone()),
             view_barrier: Barrier::default(),
             troubles: Troubles::default(),
@@ -155,6 +152,7 @@ impl Context {
 
     /// Makes `cluster_state` the newest one.
     pub fn set_cluster_state(&self, cluster_state: Arc<ClusterState>) {
+        self.live.follow(&cluster_state.metadata, self.platform.wall_us() / 1_000);
         self.ranges_changed_epoch.store(cluster_state.writes_fenced_epoch(), Ordering::SeqCst);
         *self.cluster_state.write() = Some(cluster_state);
         for job in
@@ -225,6 +223,11 @@ impl Context {
         self.store.outboxes().of(table).is_some_and(|outbox| outbox.size_bytes() >= self.outbox_bytes_max() / 2)
     }
 
+    /// The time within which any write has ended, by any node's clock, in seconds.
+    pub fn write_margin_s(&self) -> u64 {
+        (2 * self.config.settings.max_clock_skew.ms + self.live.longest_write_ms.get()).div_ceil(1_000)
+    }
+
     /// The monotonic time.
     pub fn now(&self) -> Instant {
         Instant { us: self.platform.monotonic_us() }
@@ -285,9 +288,4 @@ impl TracedNode for Context {
     fn send(&self, to: Destination, message: PeerMessage) {
         Context::send(self, to, message);
     }
-}
-
-/// `slow_query_log_timeout` in microseconds. With 0, no request is slow.
-pub(crate) fn slow_us(settings: &Settings) -> u64 {
-    if settings.slow_query_log_timeout.ms == 0 { u64::MAX } else { settings.slow_query_log_timeout.ms * 1_000 }
 }

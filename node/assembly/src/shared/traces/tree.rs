@@ -92,7 +92,8 @@ impl Plan {
             run.children.push(format!("at least {} further requests are not counted", trace.omitted_visits).into());
         }
         self.children.push(run);
-        self.into_response()
+        let warnings = if let ClientResponse::Warned(_, warnings) = response { warnings.clone() } else { Vec::new() };
+        self.into_response().with_warnings(warnings)
     }
 
     pub fn into_response(self) -> ClientResponse {

@@ -136,6 +136,13 @@ pub fn metadata(version: FormatVersion) -> Metadata {
     if metadata.can_accept_clocks() {
         metadata.accepted_clocks.push(ACCEPTED);
     }
+    if version.number() >= 8 {
+        let mut changed = metadata.clone();
+        starling_cluster::ChangeRequest::setting("scrub_interval".into(), Some("7d".into()))
+            .rehearse(&mut changed)
+            .unwrap();
+        metadata.accepted_clocks = changed.accepted_clocks;
+    }
     metadata
 }
 
@@ -241,6 +248,8 @@ fn changes(version: FormatVersion) -> Vec<Change> {
         changes.push(Change::RangesReset(BTreeMap::from([("shop".to_owned(), vec![movement().range()])])));
     }
     changes.extend(metadata(version).can_accept_clocks().then_some(Change::ClocksAccepted(ACCEPTED)));
+    let roles = RolesDelta::of_setting("scrub_interval".into(), Some("7d".into()));
+    changes.extend((version.number() >= 8).then_some(Change::Roles(RolesChange { roles, ..RolesChange::default() })));
     changes
 }
 

@@ -218,7 +218,7 @@ fn limit_or_distinct(plan: &SelectPlan, environment: &Environment<'_>) -> Result
     limit(plan.per_partition_limit.as_ref(), environment, "PER PARTITION LIMIT")
 }
 
-fn limit(term: Option<&Term>, environment: &Environment<'_>, name: &str) -> Result<Option<u32>, CqlError> {
+pub(crate) fn limit(term: Option<&Term>, environment: &Environment<'_>, name: &str) -> Result<Option<u32>, CqlError> {
     let Some(term) = term else { return Ok(None) };
     match term.evaluate(environment)? {
         TermValue::Unset => Ok(None),

@@ -52,6 +52,8 @@ pub(crate) struct SelectPlan {
     pub nearest: Option<NearestOrder>,
     /// Whether a row that passes the filters is aggregated or ranked, instead of becoming a result row at once.
     pub combines_rows: bool,
+    /// ALLOW FILTERING.
+    pub allows_filtering: bool,
     /// SELECT DISTINCT.
     pub distinct: bool,
     /// GROUP BY.
@@ -155,6 +157,7 @@ pub(crate) fn prepare(
         reversed,
         sort,
         nearest,
+        allows_filtering: select.allow_filtering,
         distinct: select.distinct,
         grouping,
         limit,

@@ -255,5 +255,18 @@ const streams = [
   }, { note: "A group that has no retention left gets an error." }),
 ];
 
+const settings = [
+  ofAllNodes("Guardrail violations", "settings/sources", (nodes) => {
+    const rows = merge(rowsOf(nodes, "violations"), { by: ["guardrail", "outcome"], sum: ["count"] });
+    return table([["Guardrail", "guardrail", "code"], ["Outcome", "outcome"], ["Requests", "count", count]], rows, "No request has violated a guardrail.");
+  }, { note: "Since each node's start. Unenforced requests will be refused once guardrails_enforced is true." }),
+  ofAllNodes("Settings", "settings/sources", (nodes) => {
+    const groups = Map.groupBy(rowsOf(nodes), (row) => JSON.stringify([row.name, row.value, row.source, row.isStale]));
+    const rows = [...groups.values()].map((group) => ({ ...group[0], nodes: group.length === nodes.length ? "all" : group.map((row) => row.node).join(", ") }));
+    const columns = [["Setting", "name", "code"], ["Value", "value", "code"], ["Source", "source"], ["Nodes", "nodes", "text"]];
+    return table(columns, descending(rows, (row) => Number(row.source !== "default")), "No node has answered.");
+  }, { note: "The settings that can be changed while the nodes run." }),
+];
+
 /** @type {Record<string, Panel[]>} */
-export const VIEWS = { Overview: overview, Tables: tables, Requests: requests, Clients: clients, Streams: streams, Maintenance: maintenance };
+export const VIEWS = { Overview: overview, Tables: tables, Requests: requests, Clients: clients, Streams: streams, Maintenance: maintenance, Settings: settings };

@@ -19,8 +19,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
     let (node, store) = (reports.node.clone(), reports.world.store.clone());
     let (known, moved) = (LogPosition::ZERO, LogPosition::ZERO);
-    let recheck_interval = Duration::from_millis(node.settings().purge_interval.ms);
-    Box::new(Cleanup { node, store, known, moved, moved_at: Instant::now(), recheck_interval })
+    Box::new(Cleanup { node, store, known, moved, moved_at: Instant::now() })
 }
 
 struct Cleanup {
@@ -31,7 +30,6 @@ struct Cleanup {
     /// The last change of replicas after which the moved ranges were deleted, and when that was done.
     moved: LogPosition,
     moved_at: Instant,
-    recheck_interval: Duration,
 }
 
 impl Job for Cleanup {
@@ -64,7 +62,8 @@ impl Cleanup {
     /// Deletes the ranges that this node is no longer a replica of.
     fn drop_moved_data(&mut self, cluster: &ClusterState) -> Result<()> {
         let changed_at = cluster.ranges_changed_at();
-        let is_due = changed_at != self.moved || self.moved_at.elapsed() >= self.recheck_interval;
+        let recheck_interval = Duration::from_millis(self.node.with_settings(|settings| settings.purge_interval.ms));
+        let is_due = changed_at != self.moved || self.moved_at.elapsed() >= recheck_interval;
         if is_due && self.node.drop_moved_data().context("the data of moved ranges cannot be deleted")? {
             (self.moved, self.moved_at) = (changed_at, Instant::now());
         }

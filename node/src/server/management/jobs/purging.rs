@@ -37,12 +37,10 @@ const COMPACTED_BYTES_MAX: u64 = 512 << 20;
 
 pub fn job(reports: &Arc<Reports>) -> Box<dyn Job> {
     let (node, world) = (reports.node.clone(), reports.world.clone());
-    let interval = Duration::from_millis(node.settings().purge_interval.ms);
     Box::new(Purger {
         node,
         world,
         reports: reports.clone(),
-        interval,
         tables: BTreeMap::new(),
         passes: VecDeque::new(),
         polled_at: None,
@@ -53,8 +51,6 @@ struct Purger {
     node: Arc<Node>,
     world: Arc<World>,
     reports: Arc<Reports>,
-    /// The longest time between two passes over a table.
-    interval: Duration,
     tables: BTreeMap<TableRef, TableState>,
     /// The passes in flight. The first one has the next step.
     passes: VecDeque<PurgePass>,
@@ -151,7 +147,10 @@ impl Purger {
         self.tables.retain(|known, _| cluster.table(known.id).is_some_and(|table| table.table == *known));
         for table in cluster.stored_tables() {
             let state = self.tables.entry(table.table).or_default();
-            state.interval = pass_interval(table, self.interval);
+            state.interval = pass_interval(
+                table,
+                Duration::from_millis(self.node.with_settings(|settings| settings.purge_interval.ms)),
+            );
             let dropped_columns = self.world.store.purger().dropped_column_count(table.table);
             if state.is_in_flight || !(state.is_due() || dropped_columns != state.dropped_columns) {
                 continue;

@@ -1,4 +1,4 @@
-//! Certificates, logins, and the audit log.
+//! Certificates, logins, guardrails, and the audit log.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -24,6 +24,12 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, world: &World) -
         "passwords_wrong",
         "Wrong passwords, also through the admin API.",
         passwords.failed.load(Ordering::Relaxed),
+    )?;
+    let violations = native.node.guardrail_violations().into_iter();
+    page.counters(
+        "guardrail_violations",
+        "Requests that have violated a guardrail.",
+        violations.map(|(guardrail, outcome, count)| ([("guardrail", guardrail), ("outcome", outcome)], count)),
     )?;
     page.bounded("passwords", "Passwords that wait to be checked.", passwords.depth())?;
     let (written, lost, depth) = match &world.audit {

@@ -14,7 +14,7 @@ use super::backup::Backup;
 use super::log_source::OpenLog;
 use crate::server::platform::archive::on_thread;
 
-/// How long a restore waits for the stream to pass a time that is not in the future.
+/// How long a restore waits for the stream to pass a time that is not in the future, in addition to the timeout of writes.
 const MARK_PATIENCE: Duration = Duration::from_secs(20);
 /// The pause before another look at the stream.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -95,11 +95,14 @@ pub(super) async fn rewind(
     let taken_at =
         stamp_at(backup.id().ok_or("--until needs a snapshot of this release")?.taken_at_ms.saturating_mul(1_000));
     let may_wait = ends_at.is_none() && until <= node.clock().stamp_now();
-    let (settings, source, began) = (node.settings(), table.clone(), Instant::now());
+    let (mut settings, source, began) = (node.settings(), table.clone(), Instant::now());
+    let until_us = later.accepted_clocks.issued_us(until.try_into().unwrap_or(i64::MAX));
+    settings.write_request_timeout.ms = node.write_timeout_at_ms(&later, until_us / 1_000);
+    let patience = MARK_PATIENCE + Duration::from_millis(settings.write_request_timeout.ms);
     let find = move || loop {
         let mut history = History::find(&log, (&table, &stream), (taken_at, &stores), &settings)?;
         history.latest = history.latest.min(ends_at.unwrap_or(u64::MAX));
-        if history.latest >= until.max(taken_at) || !may_wait || began.elapsed() >= MARK_PATIENCE {
+        if history.latest >= until.max(taken_at) || !may_wait || began.elapsed() >= patience {
             let writes = stores.iter().map(latest_write).collect::<Result<Vec<u64>, String>>()?;
             return Ok::<_, String>((history, writes, log, stores));
         }

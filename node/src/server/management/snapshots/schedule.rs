@@ -41,15 +41,12 @@ fn is_first(cluster: &ClusterState) -> bool {
 
 /// Runs the schedule. Never returns.
 pub(crate) async fn run(node: Arc<Node>, world: Arc<World>) {
-    let settings = node.settings();
-    let (interval_ms, mut last_taken) = (settings.snapshot_interval.ms, String::new());
-    if interval_ms == 0 {
-        return std::future::pending().await;
-    }
-    let mut checks = JoinSet::new();
+    let (mut last_taken, mut checks) = (String::new(), JoinSet::new());
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
-        let Some(cluster) = node.cluster_state().filter(|_| node.is_ready()) else {
+        let settings = node.settings();
+        let interval_ms = settings.snapshot_interval.ms;
+        let Some(cluster) = node.cluster_state().filter(|_| interval_ms > 0 && node.is_ready()) else {
             continue;
         };
         let name = name_at(node.clock().now_us() / 1_000, interval_ms);

@@ -250,6 +250,19 @@ fn no_member(host: HostId, standing: MemberState) -> Refused {
 
 /// Asks for a change, and waits for its outcome.
 pub(crate) async fn change(node: &Arc<Node>, request: ChangeRequest) -> Result<Arc<Metadata>, Refused> {
+    outcome_of(node, request).await?.map_err(|error| not_made(&error))
+}
+
+/// Makes a change that members may adopt later. Returns the addresses of the members that have not adopted it yet.
+pub(crate) async fn change_without_all(node: &Arc<Node>, request: ChangeRequest) -> Result<Option<String>, Refused> {
+    match outcome_of(node, request).await? {
+        Ok(_) => Ok(None),
+        Err(ChangeError::Unconfirmed { away }) => Ok(Some(away)),
+        Err(error) => Err(not_made(&error)),
+    }
+}
+
+async fn outcome_of(node: &Arc<Node>, request: ChangeRequest) -> Result<Result<Arc<Metadata>, ChangeError>, Refused> {
     let (tell, told) = oneshot::channel();
     // May block on the disk.
     let asking = node.clone();
@@ -259,7 +272,7 @@ pub(crate) async fn change(node: &Arc<Node>, request: ChangeRequest) -> Result<A
     });
     asked.await.map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     match tokio::time::timeout(CHANGE_TIMEOUT, told).await {
-        Ok(Ok(outcome)) => outcome.map_err(|error| not_made(&error)),
+        Ok(Ok(outcome)) => Ok(outcome),
         Ok(Err(_)) | Err(_) => Err(not_made(&ChangeError::Unknown { required: 1 })),
     }
 }

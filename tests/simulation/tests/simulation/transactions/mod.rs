@@ -20,6 +20,7 @@ mod seeds;
 mod short_round;
 mod snapshots;
 mod streams;
+mod timeouts;
 mod view_upkeep;
 mod views;
 mod wrong_clocks;

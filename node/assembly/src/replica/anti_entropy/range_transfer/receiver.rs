@@ -247,7 +247,8 @@ impl RangeReceiver {
     /// Requests as many blocks as may be in flight. Returns whether it has requested any.
     pub(super) fn request_more(&mut self, tick: &Tick) -> bool {
         let (before, block_bytes) = (self.requests.by_number.len(), tick.context.config.stream_part_bytes);
-        let blocks_per_s = tick.context.live_settings.read().anti_entropy_throttle.bytes as usize / block_bytes.max(1);
+        let blocks_per_s =
+            tick.context.live.with(|settings| settings.anti_entropy_throttle.bytes) as usize / block_bytes.max(1);
         while self.requests.has_room(blocks_per_s)
             && !self.buffer.is_full(block_bytes)
             && let Some((range, source)) =

@@ -89,6 +89,8 @@ fn next_session(tick: &Tick, now_us: u64) -> Option<Session> {
         let waits_for_hints = has_hints && overdue_us <= HINTS_FIRST_US && !is_urgent;
         is_alive(cluster, pair.peer) && !waits_for_hints && !is_blocked(*pair)
     };
+    let interval_us = context.live.with(|settings| settings.anti_entropy_interval.ms) * 1_000;
+    shared.repairs.records.lock().schedule.set_interval(now_us, interval_us);
     let (pair, since_us) = shared.repairs.records.lock().schedule.next(now_us, may_begin)?;
     debug_assert!(context.local < pair.peer, "the replica with the lower host id initiates");
     Some(Session::new(pair, since_us, now_us))

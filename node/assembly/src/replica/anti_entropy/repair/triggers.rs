@@ -64,7 +64,7 @@ impl RepairTriggers {
             tables.extend(cluster.stored_tables().map(|table| table.table));
         }
         // A table that was announced recently stays in the set for a later call.
-        let pause_us = context.config.settings.anti_entropy_interval.ms * 1_000 / SOON_DIVISOR;
+        let pause_us = context.live.with(|settings| settings.anti_entropy_interval.ms) * 1_000 / SOON_DIVISOR;
         let is_recent = |table: &TableRef| self.notified_us.get(table).is_some_and(|at_us| now_us < at_us + pause_us);
         repairs.mismatched.lock().extend(tables.extract_if(.., |table| is_recent(table)));
         if tables.is_empty() {

@@ -1,0 +1,34 @@
+//! Timeouts that an operator changes for the whole cluster.
+
+use starling_simulation::transactions::{Layout, Script, Treatment};
+
+use super::cql;
+
+#[test]
+fn requests_follow_the_timeouts_of_the_cluster() {
+    let mut script = Script::new(Layout::of(3));
+    assert!(script.ask(0, cql("CREATE TABLE sim.a (k int PRIMARY KEY)")).is_success());
+    for (key, statement) in [
+        ("write_request_timeout", "INSERT INTO sim.a (k) VALUES (1)"),
+        ("read_request_timeout", "SELECT * FROM sim.a WHERE k = 1"),
+        ("range_request_timeout", "SELECT * FROM sim.a"),
+    ] {
+        for value in [Some("50ms"), None] {
+            script.set(key, value);
+            script.intercept(|_| Treatment::Delay(50_000));
+            assert_eq!(script.ask(1, cql(statement)).is_success(), value.is_none(), "{key} {value:?}");
+            script.deliver_all();
+        }
+    }
+}
+
+#[test]
+fn a_former_timeout_counts_for_the_writes_of_its_time_after_a_restart() {
+    let mut script = Script::new(Layout::of(3));
+    ["1m", "5s", "3s"].into_iter().for_each(|value| script.set("write_request_timeout", Some(value)));
+    script.crash(1);
+    script.start(&[1]);
+    let (node, now_ms) = (script.node(1).unwrap(), script.now_us() / 1_000);
+    let metadata = &node.cluster_state().unwrap().metadata;
+    assert_eq!([now_ms, now_ms + 3_600_000].map(|at_ms| node.write_timeout_at_ms(metadata, at_ms)), [60_000, 3_000]);
+}
