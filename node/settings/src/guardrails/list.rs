@@ -1,6 +1,6 @@
 //! Every guardrail, each declared once, with Cassandra's names.
 
-/// What a guardrail's settings hold.
+/// The type of a guardrail's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Whether a feature may be used.
