@@ -23,6 +23,7 @@ mod filter;
 mod fold;
 mod heavy_hitters;
 mod indexes;
+mod key_reader;
 mod memory_read;
 mod meta;
 mod one_key;

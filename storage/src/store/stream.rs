@@ -21,7 +21,7 @@ use crate::key;
 use crate::model::TableRef;
 
 use super::changed_keys::ChangedKeys;
-use super::read::PositionedCursor;
+use super::key_reader::KeyReader;
 use super::stream_changes::digest;
 pub use super::stream_ingest::StagedStream;
 use super::stream_parts::PARTS;
@@ -237,12 +237,12 @@ impl RangeTransfers {
                     CHANGED_KEYS_EACH,
                 )?,
             };
-            let mut cursor = snapshot.cursor_uncached(*space, &from, &last)?;
             let is_done = match changed {
                 Some(keys) => {
-                    block.add_keys(&mut PositionedCursor::new(cursor)?, &keys)? && keys.len() < CHANGED_KEYS_EACH
+                    block.add_keys(&mut KeyReader::new(&*snapshot, *space, &last), &keys)?
+                        && keys.len() < CHANGED_KEYS_EACH
                 }
-                None => block.add_all(&mut *cursor)?,
+                None => block.add_all(&mut *snapshot.cursor_uncached(*space, &from, &last)?)?,
             };
             if is_done {
                 block.next = StreamPosition { space: block.next.space + 1, key: Bytes::new() };
@@ -324,7 +324,7 @@ impl BlockBuilder {
     /// Adds what is under these ascending keys, until the block is full. Whether that was all.
     pub fn add_keys<'a>(
         &mut self,
-        values: &mut PositionedCursor<'_>,
+        values: &mut KeyReader<'_>,
         keys: impl IntoIterator<Item = &'a Bytes>,
     ) -> Result<bool, StoreError> {
         for key in keys {

@@ -14,7 +14,7 @@ use crate::key;
 use crate::model::TableRef;
 
 use super::fold::fold_value;
-use super::read::PositionedCursor;
+use super::key_reader::KeyReader;
 use super::stream::{BlockBuilder, DIGESTS, STREAMED, StreamBlock, StreamPosition, Streamed};
 use super::{RangeTransfers, StoreError};
 
@@ -86,20 +86,14 @@ impl RangeTransfers {
             *STREAMED.get(usize::from(space)).ok_or(FormatError::Malformed("space of a block of digests"))?;
         let (first, last) = key::token_range(table, start, end);
         let snapshot = self.shared.engine.snapshot()?;
-        let mut values = PositionedCursor::new(snapshot.cursor_uncached(streamed, &first, &last)?)?;
-        let (mut lacking, mut partition) = (LackingKeys { space, keys: VecDeque::new() }, Bytes::new());
+        let mut values = KeyReader::new(&*snapshot, streamed, &last);
+        let mut lacking = LackingKeys { space, keys: VecDeque::new() };
         while reader.remaining() > 0 {
             let (key, expected) = (reader.bytes()?, reader.bytes()?);
             if *key < *first || *key >= *last {
                 return Err(FormatError::Malformed("key of a block of digests").into());
             }
-            // A cursor seeks in every file of level 0, where the copied files are. A lookup skips the files of other keys.
-            let previous = std::mem::replace(&mut partition, key.slice(..key::partition_length(&key)?));
-            let own = match previous == partition {
-                true => values.value_of(&key)?.map(|value| digest(streamed, value)),
-                false => snapshot.get(streamed, &key)?.map(|value| digest(streamed, &value)),
-            };
-            if own.is_none_or(|own| own[..] != *expected) {
+            if values.value_of(&key)?.is_none_or(|own| digest(streamed, own)[..] != *expected) {
                 lacking.keys.push_back(key);
             }
         }
@@ -127,7 +121,7 @@ impl RangeTransfers {
         let mut block = BlockBuilder::new(position, Streamed::All, bytes_max);
         block.begin(space);
         let snapshot = self.shared.engine.snapshot()?;
-        let mut values = PositionedCursor::new(snapshot.cursor_uncached(space, &first, &last)?)?;
+        let mut values = KeyReader::new(&*snapshot, space, &last);
         block.add_keys(&mut values, &lacking.keys)?;
         Ok(block.finish())
     }
