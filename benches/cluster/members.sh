@@ -5,7 +5,8 @@
 #   paced      RATE writes per second; 30% of saturation if no RATE is given
 #   saturated  32 writes in flight
 #   second     only a second node joins the first, and copies all data. It also prints the CPU time of the first repair
-# The data is loaded into one node and compacted. With FRESH=1, it is written to three nodes instead, and not compacted.
+# The data is loaded into one node and compacted, and each move begins when the compactions after the last move have ended.
+# With FRESH=1, it is written to three nodes instead, and not compacted.
 # With READINGS, it is a time series of so many rows. LOADED names a directory that keeps the first node's data for further runs.
 # Usage: [CASES="idle paced saturated"] [KEYS=14000000] [VALUE_BYTES=200] [BASELINE_S=20] benches/cluster/members.sh STARLING [RATE]
 set -euo pipefail
@@ -121,9 +122,11 @@ for name in "${cases[@]}"; do
         cp "$folder/run.json" "$folder/baseline.json"
     fi
     measure "join, $name" join_fourth "${load[@]}"
+    if [ -z "${FRESH:-}" ]; then settle; fi
     measure "decommission, $name" decommission_fourth "${load[@]}"
     # A decommissioned node exits by itself. It writes to its directory until then.
     wait "${pids[4]}" || echo "the decommissioned node has exited with status $?" >&2
     unset 'pids[4]'
     rm -rf "${folder:?}/4"
+    if [ -z "${FRESH:-}" ] && [ "$name" != "${cases[-1]}" ]; then settle; fi
 done

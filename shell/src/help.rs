@@ -60,7 +60,7 @@ fn overview() -> String {
 
 #[cfg(test)]
 mod tests {
-    use starling_cql_lite::parser::parse_statement;
+    use starling_cql_lite::parser::syntax_error;
 
     use super::*;
     use crate::command;
@@ -93,7 +93,7 @@ mod tests {
                 let is_valid = if item.is_command {
                     command::parse(&item.text).is_ok()
                 } else {
-                    parse_statement(&item.text).is_ok()
+                    syntax_error(&item.text).is_none()
                 };
                 assert!(is_valid, "{}", item.text);
             }

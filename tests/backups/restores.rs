@@ -219,6 +219,9 @@ async fn roles_are_restored_on_request_and_are_not_in_a_snapshot_of_one_table() 
         "CREATE ROLE clerk WITH LOGIN = true AND PASSWORD = 'clerk-password'",
         "GRANT SELECT ON ks.t TO readers",
         "GRANT readers TO clerk",
+        "CREATE SERVICE LEVEL batch",
+        "ATTACH SERVICE LEVEL batch TO clerk",
+        "ATTACH SERVICE LEVEL batch TO cassandra",
     ] {
         query(&session, statement).await.unwrap();
     }
@@ -243,6 +246,8 @@ async fn roles_are_restored_on_request_and_are_not_in_a_snapshot_of_one_table() 
     query(&clerk, "SELECT * FROM copy.t").await.unwrap();
     assert!(query(&clerk, "SELECT * FROM plain.t").await.is_err());
     let operator = log_in(&target, "cassandra", "new-password").await.unwrap();
+    let attached = operator.cql("LIST ALL ATTACHED SERVICE LEVELS", ()).run().await.unwrap();
+    assert_eq!(Vec::from_iter(attached.rows().iter().map(|row| row.values()[0].to_display())), ["clerk"]);
 
     // The advice for replacing a table keeps its grants.
     let words = ["restore", text(&all), "--into", "copy"];

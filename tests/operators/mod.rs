@@ -7,6 +7,7 @@ mod guardrails;
 mod health;
 mod page;
 mod problems;
+mod service_levels;
 mod settings;
 mod spans;
 mod tracing;

@@ -75,6 +75,7 @@ fn find_by_commands(cluster: &Cluster) {
         first("toppartitions")["partition_key"].as_str().is_some_and(|key| key.contains(HOT_KEY))
     });
     wait_until("the greedy client is first", || first("clientstats")["username"] == "greedy");
+    wait_until("the greedy role is first", || first("rolestats")["role"] == "greedy");
     wait_until("the slow query is first", || first("slowqueries")["statement"] == SLOW_STATEMENT);
     for command in [
         "status",
@@ -84,6 +85,7 @@ fn find_by_commands(cluster: &Cluster) {
         "slowqueries",
         "statements",
         "clientstats",
+        "rolestats",
     ] {
         let printed = admin_text(cluster, command);
         println!("$ starling admin {command}\n{printed}");
@@ -98,6 +100,7 @@ fn find_on_the_page(cluster: &Cluster, browser: &Browser) {
         ("requests", "Hot partitions", HOT_KEY),
         ("requests", "Slow requests", SLOW_STATEMENT),
         ("clients", "Clients", "greedy"),
+        ("clients", "Roles", "greedy"),
     ] {
         open_view(browser, cluster, view);
         wait_until(&format!("{panel} starts with {expected}"), || first_row(browser, panel).contains(expected));

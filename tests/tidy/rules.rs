@@ -268,6 +268,7 @@ pub const FLOORS: &[Floors] = &[
             "shared/metrics",
             "shared/platform",
             "shared/cluster_state",
+            "shared/workloads",
             "shared/client",
             "shared/mailbox",
             "shared/clock",

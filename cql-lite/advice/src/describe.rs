@@ -3,7 +3,7 @@
 /// A CREATE TABLE or CREATE MATERIALIZED VIEW with only the options that have an effect and are not at their default.
 pub fn briefly(statement: &str) -> String {
     const SEPARATOR: &str = "\n    AND ";
-    const DEFAULTS: [(&str, &str); 9] = [
+    const DEFAULTS: [(&str, &str); 10] = [
         ("allow_auto_snapshot", "true"),
         ("cdc", "false"),
         ("client_timestamps", "'honour'"),
@@ -11,6 +11,7 @@ pub fn briefly(statement: &str) -> String {
         ("compression", "{'chunk_length_in_kb': '16', 'class': 'org.apache.cassandra.io.compress.LZ4Compressor'}"),
         ("default_time_to_live", "0"),
         ("gc_grace_seconds", "864000"),
+        ("per_partition_rate_limit", "{}"),
         ("read_repair", "'BLOCKING'"),
         ("speculative_retry", "'99p'"),
     ];

@@ -5,8 +5,8 @@ use starling_cql_lite::lexer::{Lexer, TokenKind};
 
 /// The first words of CQL's statements, other than DESCRIBE.
 pub const STATEMENT_WORDS: &[&str] = &[
-    "ADD", "ALTER", "BEGIN", "CREATE", "DELETE", "DROP", "EXPLAIN", "GRANT", "INSERT", "LIST", "REVOKE", "SELECT",
-    "TRUNCATE", "UPDATE", "USE",
+    "ADD", "ALTER", "ATTACH", "BEGIN", "CREATE", "DELETE", "DETACH", "DROP", "EXPLAIN", "GRANT", "INSERT", "LIST",
+    "REVOKE", "SELECT", "TRUNCATE", "UPDATE", "USE",
 ];
 
 /// A token with its text.

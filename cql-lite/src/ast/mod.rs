@@ -10,6 +10,8 @@ pub mod object;
 pub mod relation;
 pub mod schema;
 pub mod select;
+#[doc(hidden)]
+pub mod service_level;
 pub mod term;
 pub mod type_name;
 

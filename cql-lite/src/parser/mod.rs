@@ -18,6 +18,7 @@ mod schema;
 mod script;
 mod select;
 mod selector;
+mod service_level;
 mod statement;
 mod term;
 mod type_name;
@@ -27,6 +28,7 @@ pub use error::SyntaxError;
 pub use script::{Script, ScriptStatement, split_statements};
 
 use crate::ast::ParsedStatement;
+use crate::ast::service_level::LevelStatement;
 use cursor::Parser;
 
 /// Parses one statement; semicolons at its end are allowed.
@@ -50,4 +52,16 @@ pub fn parse_statement_within(text: &str, max_bytes: usize) -> Result<ParsedStat
         return Err(SyntaxError { line: 1, column: 0, message });
     }
     parse_statement(text)
+}
+
+/// Parses a statement about service levels, which [`parse_statement`] refuses. `None` if the text begins as another statement.
+#[doc(hidden)]
+pub fn parse_level_statement(text: &str) -> Option<Result<LevelStatement, SyntaxError>> {
+    Parser::new(text).begins_level_statement().then(|| Parser::new(text).only_level_statement())
+}
+
+/// The syntax error of a statement of any kind, if it has one.
+#[doc(hidden)]
+pub fn syntax_error(text: &str) -> Option<SyntaxError> {
+    parse_level_statement(text).map_or_else(|| parse_statement(text).err(), Result::err)
 }

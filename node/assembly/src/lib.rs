@@ -35,6 +35,8 @@ pub use shared::config::NodeConfig;
 pub use shared::depths::{Depth, Depths};
 pub use shared::platform::{CommitTicket, HashListener, PendingRanges, PendingRead, Platform, WritePlace};
 pub use shared::reply::storage_failure;
+#[doc(hidden)]
+pub use shared::workloads;
 pub use shared::{background, client, metrics, statistics, traces};
 pub use starling_query::system::LocalIndex;
 pub use statements::processor::QueryProcessor;

@@ -61,6 +61,7 @@ impl Metadata {
                 change.schema.iter().try_for_each(|delta| next.change_schema(delta))?;
                 next.roles = Arc::new(change.roles.apply(&next.roles));
                 next.change_settings(&change.roles);
+                change.roles.apply_to_levels(&mut next.accepted_clocks.1.service_levels);
                 change.snapshot.iter().for_each(|new| next.add_automatic_snapshot(new, position));
             }
             Change::Joining { member, replaces } => next.begin_join(member, *replaces)?,

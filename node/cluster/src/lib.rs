@@ -49,6 +49,7 @@ mod probes;
 mod proposals;
 mod recover;
 mod senders;
+mod service_levels;
 mod settings;
 pub mod snapshots;
 mod stop;

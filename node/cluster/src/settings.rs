@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use starling_catalog::auth::RolesDelta;
+use starling_catalog::auth::service_levels::ServiceLevels;
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::Metadata;
@@ -19,6 +20,7 @@ pub(crate) struct LaterFields {
     settings: BTreeMap<String, (u64, String)>,
     /// The former values of each setting, the latest last. Each has the time of its end, in milliseconds since 1970.
     replaced: BTreeMap<String, Vec<(i64, String)>>,
+    pub(super) service_levels: ServiceLevels,
 }
 
 impl Metadata {
@@ -37,7 +39,7 @@ impl Metadata {
     }
 
     pub(super) fn note_replaced_settings(&mut self, before: &Metadata, at_ms: i64) {
-        let LaterFields { settings, replaced } = &mut self.accepted_clocks.1;
+        let LaterFields { settings, replaced, .. } = &mut self.accepted_clocks.1;
         for (key, (_, text)) in before.settings() {
             if settings.get(key).is_none_or(|(_, new)| new != text) {
                 let former = replaced.entry(key.clone()).or_default();

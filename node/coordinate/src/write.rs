@@ -387,6 +387,13 @@ impl WriteCoordination {
         self.legs.iter().any(|leg| (leg.parts.is_hinted || self.logged.is_some()) && leg.states.iter().any(is_open))
     }
 
+    /// Waits so many milliseconds longer for the other replicas.
+    #[doc(hidden)]
+    #[inline]
+    pub fn extend_deadline(&mut self, by_ms: u64) {
+        self.deadline_ms += by_ms;
+    }
+
     /// Approximate memory of the write, in bytes.
     pub fn size_bytes(&self) -> usize {
         self.legs.iter().map(|leg| LEG_BYTES + leg.parts.encoded.len()).sum()

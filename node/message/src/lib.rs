@@ -5,6 +5,8 @@ mod after_snapshot;
 mod inbox;
 mod trace;
 mod transaction;
+#[doc(hidden)]
+pub mod workload;
 
 use serde::{Deserialize, Serialize};
 use starling_format::VariantSince;
@@ -476,7 +478,10 @@ impl PeerMessage {
     /// The lane that the message is sent on.
     pub fn lane(&self) -> Lane {
         match self {
-            PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) | PeerMessage::Clock(_) => Lane::Control,
+            PeerMessage::Gossip { .. }
+            | PeerMessage::Cluster(..)
+            | PeerMessage::Clock(_)
+            | PeerMessage::Admin(AdminMessage::Response { status: workload::STATUS, .. }) => Lane::Control,
             PeerMessage::Request { request: ReplicaRequest::Hint { .. } | ReplicaRequest::Outbox(_), .. }
             | PeerMessage::Answer { answer: ReplicaAnswer::Outbox(_), .. }
             | PeerMessage::Sync(_)

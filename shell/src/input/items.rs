@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use starling_cql_lite::lexer::{Lexer, Token, TokenKind};
-use starling_cql_lite::parser::{parse_statement, split_statements};
+use starling_cql_lite::parser::{split_statements, syntax_error};
 
 use crate::command;
 use crate::language::STATEMENT_WORDS;
@@ -39,7 +39,7 @@ pub(super) fn first_item(text: &str) -> Option<Found> {
     let found = |last: Token, end, is_complete| Found { text: first.start..last.end, end, is_command, is_complete };
     let parses = |last: Token| {
         let text = &text[first.start..last.end];
-        parse_statement(text).is_ok() || command::parse(text) == Ok(command::Command::ShowViews)
+        syntax_error(text).is_none() || command::parse(text) == Ok(command::Command::ShowViews)
     };
     let (mut last, mut may_be_whole) = (first, true);
     loop {

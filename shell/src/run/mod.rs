@@ -188,7 +188,7 @@ fn may_change_current_keyspace(words: &[Word<'_>]) -> bool {
     }
     let is_change = verb.is_any(&["insert", "update", "delete", "truncate", "create", "alter", "drop", "source"])
         || verb.is("copy") && words.iter().any(|word| word.is("from"));
-    is_change && !object.is_any(&["keyspace", "role", "user"]) && lacks_keyspace(words)
+    is_change && !object.is_any(&["keyspace", "role", "user", "service", "service_level"]) && lacks_keyspace(words)
 }
 
 /// Asks before a statement that destroys data.

@@ -21,6 +21,8 @@ fn sentence(words: &[Word<'_>], keyspace: Option<&str>, has_changed_schema: bool
         "begin" => "Applied the batch".to_owned(),
         "grant" => "Granted".to_owned(),
         "revoke" => "Revoked".to_owned(),
+        "attach" => "Attached the service level".to_owned(),
+        "detach" => "The role has no service level of its own now".to_owned(),
         "create" => of_definition("Created", words, keyspace, has_changed_schema)?,
         "alter" => of_definition("Altered", words, keyspace, has_changed_schema)?,
         "drop" => of_definition("Dropped", words, keyspace, has_changed_schema)?,
@@ -29,7 +31,7 @@ fn sentence(words: &[Word<'_>], keyspace: Option<&str>, has_changed_schema: bool
 }
 
 fn of_definition(done: &str, words: &[Word<'_>], keyspace: Option<&str>, has_changed_schema: bool) -> Option<String> {
-    let at = if words.get(1)?.is_any(&["materialized", "custom"]) { 2 } else { 1 };
+    let at = if words.get(1)?.is_any(&["materialized", "custom", "service"]) { 2 } else { 1 };
     let (noun, is_create, is_conditional) =
         (words.get(at)?.name()?, words[0].is("create"), words.get(at + 1)?.is("if"));
     let condition_words = if is_conditional { 2 + usize::from(is_create) } else { 0 };
@@ -43,6 +45,7 @@ fn of_definition(done: &str, words: &[Word<'_>], keyspace: Option<&str>, has_cha
             let role = named.first()?;
             return Some(format!("{done} {noun} {}", role.name().unwrap_or_else(|| role.unquoted())));
         }
+        "level" | "service_level" if !is_conditional => return Some(format!("{done} the service level")),
         "keyspace" => format!("keyspace {}", quoted(&named.first()?.name()?)),
         "index" if is_create => format!("the index on {}", name(named.split(|word| word.is("on")).nth(1)?)?),
         "table" | "type" | "index" | "view" => format!("{noun} {}", name(named)?),

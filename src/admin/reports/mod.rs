@@ -36,6 +36,8 @@ pub enum ReportCommand {
     Statements(Selection),
     /// List the connected clients, busiest first.
     Clientstats(requests::ClientArguments),
+    /// List the roles by the work that they cause, with their latencies and refusals.
+    Rolestats(requests::RoleArguments),
     /// List the background jobs of all nodes, with their state, progress and last error.
     Jobs(FormatArgument),
     /// List the change streams and their consumer groups, with their lag and retention.
@@ -55,6 +57,7 @@ pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
         ReportCommand::Slowqueries(selection) => requests::slow_requests(node, selection),
         ReportCommand::Statements(selection) => requests::statements(node, selection),
         ReportCommand::Clientstats(arguments) => requests::clients(node, arguments),
+        ReportCommand::Rolestats(arguments) => requests::roles(node, arguments),
         ReportCommand::Streams(selection) => streams::list(node, selection),
         ReportCommand::Viewbuildstatus(selection) => materialized_views::list(node, selection),
         ReportCommand::Jobs(format) => jobs::list(node, format.format),

@@ -20,6 +20,12 @@ pub struct ClientArguments {
     all: bool,
 }
 
+#[derive(Args)]
+pub struct RoleArguments {
+    #[command(flatten)]
+    output: Output,
+}
+
 pub(super) fn hot_partitions(node: &Endpoint, HotArguments { selection }: &HotArguments) -> Result<()> {
     const COLUMNS: [Column; 4] = [
         Column::text("Table", "table"),
@@ -96,4 +102,42 @@ pub(super) fn clients(node: &Endpoint, arguments: &ClientArguments) -> Result<()
     report.sort_descending("request_count");
     report.sort_descending("requests_per_second");
     report.show(&arguments.output, &COLUMNS, ["No client is connected.", ""])
+}
+
+pub(super) fn roles(node: &Endpoint, arguments: &RoleArguments) -> Result<()> {
+    const COLUMNS: [Column; 12] = [
+        Column::text("Role", "role"),
+        Column::text("Level", "service_level"),
+        Column::number("Shares", "shares"),
+        Column::duration("Work/s", "work_us_per_second"),
+        Column::number("Requests/s", "requests_per_second"),
+        Column::duration("p50", "p50_us"),
+        Column::duration("p99", "p99_us"),
+        Column::duration("Wait", "wait_us"),
+        Column::number("Errors", "errors"),
+        Column::number("Role limit", "refused_by_rate"),
+        Column::number("Partition limit", "refused_by_partition"),
+        Column::number("Overload", "refused_by_overload"),
+    ];
+    const SUMS: [&str; 8] = [
+        "requests_per_second",
+        "work_us_per_second",
+        "requests",
+        "work_us",
+        "errors",
+        "refused_by_rate",
+        "refused_by_partition",
+        "refused_by_overload",
+    ];
+    let mut report = Report::fetch(node, "role_stats")?;
+    report.merge(&["role"], &SUMS, &["p50_us", "p99_us", "wait_us"]);
+    report.sort_descending("work_us");
+    report.sort_descending("work_us_per_second");
+    let note = "Work is estimated CPU time. Rates and times are of the last 5 to 10 seconds; times are of the slowest node.\n\
+                The last three columns count refused requests since each node's start.";
+    report.show(
+        &arguments.output,
+        &COLUMNS,
+        ["No role has sent a request. Clients without a login have no role.", note],
+    )
 }

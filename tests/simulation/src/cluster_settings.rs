@@ -44,6 +44,10 @@ impl World {
                 self.after(random.below(run_us / 2), Event::ChangeSetting { node, number });
             }
         }
+        if !self.has_drawn(Feature::Availability) {
+            let options = random.pick(&["shares = 10", "max_requests_per_second = 20", "timeout = 200ms"]);
+            self.after(random.below(run_us / 2), Event::LimitRole { node: 0, options });
+        }
     }
 
     pub(crate) fn change_setting(&mut self, node: usize, number: usize) {

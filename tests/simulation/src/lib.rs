@@ -39,6 +39,7 @@ mod random;
 mod read_your_writes;
 mod rollback;
 mod seed;
+mod service_level;
 mod shape;
 mod snapshots;
 mod strike;

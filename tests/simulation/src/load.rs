@@ -215,7 +215,12 @@ impl World {
         let is_probe = matches!(self.clients[client].operation, ClientOperation::Probing);
         let body =
             if is_probe || self.clients[client].is_scripted { body } else { self.with_kept_timestamp(life, body) };
-        running.on_client_request(ClientTicket { sink, request }, &self.clients[client].session, body);
+        let of_role = self.session_of_role(&running, client, &body).filter(|_| !is_probe);
+        running.on_client_request(
+            ClientTicket { sink, request },
+            of_role.as_ref().unwrap_or(&self.clients[client].session),
+            body,
+        );
         self.check_clock(node, before);
         self.carry_out(node);
     }

@@ -50,35 +50,111 @@ const HEALING_US: u64 = 180_000_000;
 const SETUP_US: u64 = 60_000_000;
 
 pub(crate) enum Event {
-    Deliver { from: usize, to: usize, format: FormatVersion, bytes: Arc<[u8]>, is_fatal: bool },
-    ClusterTick { node: usize, life: u32 },
-    ShardTime { node: usize, life: u32, shard: usize },
-    CommitWrite { node: usize, life: u32 },
-    CommitAcknowledge { node: usize, life: u32 },
-    ReadTurn { node: usize, life: u32, read: Box<PendingRead> },
-    Purge { node: usize, life: u32 },
-    Start { node: usize },
-    Restart { node: usize, life: u32 },
-    SpaceAgain { node: usize },
-    DiskFast { node: usize },
-    CheckLevel { key: i32, timestamp: i64, began_at: LogPosition },
-    ClientStep { client: usize },
-    ClientArrives { client: usize, request: u64, life: u32, body: Box<ClientRequest> },
-    ClientAnswered { client: usize, request: u64, stamp: u64, response: Box<ClientResponse> },
-    ClientTimesOut { client: usize, request: u64, is_lost: bool },
+    Deliver {
+        from: usize,
+        to: usize,
+        format: FormatVersion,
+        bytes: Arc<[u8]>,
+        is_fatal: bool,
+    },
+    ClusterTick {
+        node: usize,
+        life: u32,
+    },
+    ShardTime {
+        node: usize,
+        life: u32,
+        shard: usize,
+    },
+    CommitWrite {
+        node: usize,
+        life: u32,
+    },
+    CommitAcknowledge {
+        node: usize,
+        life: u32,
+    },
+    ReadTurn {
+        node: usize,
+        life: u32,
+        read: Box<PendingRead>,
+    },
+    Purge {
+        node: usize,
+        life: u32,
+    },
+    Start {
+        node: usize,
+    },
+    Restart {
+        node: usize,
+        life: u32,
+    },
+    SpaceAgain {
+        node: usize,
+    },
+    DiskFast {
+        node: usize,
+    },
+    CheckLevel {
+        key: i32,
+        timestamp: i64,
+        began_at: LogPosition,
+    },
+    ClientStep {
+        client: usize,
+    },
+    ClientArrives {
+        client: usize,
+        request: u64,
+        life: u32,
+        body: Box<ClientRequest>,
+    },
+    ClientAnswered {
+        client: usize,
+        request: u64,
+        stamp: u64,
+        response: Box<ClientResponse>,
+    },
+    ClientTimesOut {
+        client: usize,
+        request: u64,
+        is_lost: bool,
+    },
     CompareReplicas,
     Nemesis,
     WatchHealth,
     Fault(Fault),
-    CorrectClock { node: usize, restarts: bool },
+    CorrectClock {
+        node: usize,
+        restarts: bool,
+    },
     AcceptClocks(Option<crate::far_clocks::Command>),
-    ChangeSetting { node: usize, number: usize },
+    ChangeSetting {
+        node: usize,
+        number: usize,
+    },
+    /// An operator attaches a service level with these options to a role.
+    LimitRole {
+        node: usize,
+        options: &'static str,
+    },
     Operator,
-    Upgrade { node: usize },
-    CrashJoiner { node: usize },
-    Snapshot { node: Option<usize> },
-    PollSnapshot { number: usize },
-    CarryOut { node: usize },
+    Upgrade {
+        node: usize,
+    },
+    CrashJoiner {
+        node: usize,
+    },
+    Snapshot {
+        node: Option<usize>,
+    },
+    PollSnapshot {
+        number: usize,
+    },
+    CarryOut {
+        node: usize,
+    },
 }
 
 impl Event {
@@ -525,6 +601,7 @@ impl World {
             Event::CorrectClock { node, restarts } => self.correct_clock(node, restarts),
             Event::AcceptClocks(command) => self.accept_clocks(command),
             Event::ChangeSetting { node, number } => self.change_setting(node, number),
+            Event::LimitRole { node, options } => self.limit_role(node, options),
             Event::Operator => self.operator_step(),
             Event::Upgrade { node } => self.upgrade(node),
             Event::CrashJoiner { node } => self.crash_joiner(node),

@@ -25,10 +25,10 @@ pub struct Draft {
 
 impl Draft {
     /// Begins the note of a request; [`Draft::add_text`] adds its statements.
-    pub fn new(session: &Session, request: &ClientRequest) -> Box<Self> {
+    pub fn new(session: &Session, request: &ClientRequest) -> Self {
         let is_preparation = matches!(request, ClientRequest::Prepare { .. });
         let (user, address) = (session.user(), session.address());
-        Box::new(Draft { user, address, keyspace: session.keyspace(), is_preparation, texts: Vec::new() })
+        Draft { user, address, keyspace: session.keyspace(), is_preparation, texts: Vec::new() }
     }
 
     /// Adds the text of a statement.

@@ -11,6 +11,7 @@ use crate::shared::context::Context;
 use crate::shared::metrics::{Locality, OperationKind, RequestOutcome};
 use crate::shared::statistics::{SlowRequest, StatementStats};
 use crate::shared::traces::TraceKey;
+use crate::shared::workloads::RoleAccount;
 
 /// A client's request that has not been answered yet. If it is dropped unanswered, as when a thread panics, the client
 /// gets an error.
@@ -23,8 +24,8 @@ pub struct ClientCall {
     pub operation: OperationKind,
     level: Option<ConsistencyLevel>,
     is_prepared: bool,
-    /// For the audit log, if there is one.
-    pub audit: Option<Box<Draft>>,
+    /// The account of the role that has logged in.
+    pub account: Option<Arc<RoleAccount>>,
     /// The counters of its statement, if that reads or writes a user table.
     pub statement: Option<Arc<StatementStats>>,
     /// Its trace, if it has one.
@@ -33,10 +34,22 @@ pub struct ClientCall {
     pub driver_timestamp_us: Option<i64>,
     /// Whether all its timestamps are from USING TIMESTAMP. They may equal the driver's or the server's timestamp by chance.
     pub chooses_timestamps: bool,
+    pub rare: Option<Box<RareFields>>,
+}
+
+/// The fields that few calls have. A call is copied many times, so its size counts.
+#[derive(Default)]
+pub struct RareFields {
+    /// For the audit log, if there is one.
+    pub audit: Option<Draft>,
     /// An upper bound of the timestamps that the client has seen, if those are too far ahead for this node's clock.
     pub seen_until: Option<u64>,
     /// The warnings that a successful response gets.
-    warnings: Option<Box<[String]>>,
+    warnings: Vec<String>,
+    /// By how much a service level has shortened a write's timeout. Replicas still have that time before they get hints.
+    pub shortened_by_ms: u64,
+    /// A refusal by a rate limit has its own metric. It is no failure of the cluster, and must raise no alert.
+    pub is_rate_limited: bool,
 }
 
 impl ClientCall {
@@ -57,13 +70,12 @@ impl ClientCall {
             operation,
             level,
             is_prepared,
-            audit: None,
+            account: None,
             statement: None,
             trace: None,
             driver_timestamp_us: None,
             chooses_timestamps: false,
-            seen_until: None,
-            warnings: None,
+            rare: None,
         }
     }
 
@@ -76,13 +88,12 @@ impl ClientCall {
             operation,
             level,
             is_prepared: false,
-            audit: None,
+            account: None,
             statement: None,
             trace: None,
             driver_timestamp_us: None,
             chooses_timestamps: false,
-            seen_until: None,
-            warnings: None,
+            rare: None,
         }
     }
 
@@ -95,30 +106,48 @@ impl ClientCall {
             operation,
             level,
             is_prepared: false,
-            audit: None,
+            account: None,
             statement: None,
             trace: None,
             driver_timestamp_us: None,
             chooses_timestamps: false,
-            seen_until: None,
-            warnings: None,
+            rare: None,
         }
     }
 
     /// Moves the call out; the rest that stays behind answers nobody.
+    #[inline]
     pub fn take(&mut self) -> Self {
         ClientCall {
             ticket: self.ticket.take(),
-            audit: self.audit.take(),
+            account: self.account.take(),
             statement: self.statement.take(),
-            warnings: self.warnings.take(),
+            rare: self.rare.take(),
             ..*self
         }
     }
 
     /// Sets the warnings that a successful response gets.
     pub fn warn(&mut self, warnings: Vec<String>) {
-        self.warnings = (!warnings.is_empty()).then(|| warnings.into());
+        if !warnings.is_empty() {
+            self.rare.get_or_insert_default().warnings = warnings;
+        }
+    }
+
+    /// The timeout of the role's service level.
+    pub fn level_timeout_ms(&self) -> Option<u64> {
+        self.account.as_ref()?.timeout_ms()
+    }
+
+    /// A service level cannot lengthen a write, because purging relies on the cluster's timeout.
+    #[inline]
+    pub fn write_timeout_ms(&mut self, context: &Context) -> u64 {
+        let of_cluster_ms = context.live.write_timeout_ms.get();
+        let Some(level_ms) = self.level_timeout_ms().filter(|level_ms| *level_ms < of_cluster_ms) else {
+            return of_cluster_ms;
+        };
+        self.rare.get_or_insert_default().shortened_by_ms = of_cluster_ms - level_ms;
+        level_ms
     }
 
     /// Counts whether the request arrived at a replica of its data.
@@ -137,9 +166,11 @@ impl ClientCall {
             _ => RequestOutcome::Success,
         };
         let duration_us = context.now().us.saturating_sub(self.began_us);
-        context.metrics.ended(self.operation, self.level, outcome, duration_us);
-        if let Some(draft) = self.audit.take() {
-            draft.end(context, &response);
+        if self.rare.as_ref().is_none_or(|rare| !rare.is_rate_limited) {
+            context.metrics.ended(self.operation, self.level, outcome, duration_us);
+        }
+        if let Some(account) = self.account.take() {
+            account.record(duration_us, outcome != RequestOutcome::Success);
         }
         if let Some(statement) = self.statement.take() {
             let rows = match response.without_warnings() {
@@ -152,8 +183,8 @@ impl ClientCall {
                 self.note_slow(context, statement, (duration_us, rows), outcome);
             }
         }
-        if let Some(warnings) = self.warnings.take() {
-            add_warnings(&mut response, warnings.into());
+        if let Some(rare) = self.rare.take() {
+            rare.end(context, &mut response);
         }
         match (self.ticket.take(), self.trace) {
             (Some(ticket), None) => ticket.respond(response),
@@ -182,12 +213,17 @@ impl ClientCall {
     }
 }
 
-#[cold]
-fn add_warnings(response: &mut ClientResponse, warnings: Vec<String>) {
-    match response {
-        ClientResponse::Error(_) => {}
-        ClientResponse::Warned(_, earlier) => earlier.extend(warnings),
-        _ => *response = std::mem::replace(response, ClientResponse::Void).with_warnings(warnings),
+impl RareFields {
+    #[cold]
+    fn end(self, context: &Context, response: &mut ClientResponse) {
+        if let Some(draft) = self.audit {
+            draft.end(context, response);
+        }
+        match response {
+            ClientResponse::Error(_) => {}
+            ClientResponse::Warned(_, earlier) => earlier.extend(self.warnings),
+            _ => *response = std::mem::replace(response, ClientResponse::Void).with_warnings(self.warnings),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ mod purging;
 mod restoring;
 mod routing;
 mod settings;
+mod workloads;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -303,6 +304,7 @@ impl Node {
         self.anti_entropy.observe_load();
         self.context.clock.tick();
         self.follow_gossip();
+        self.send_charges();
         self.context.raise_floor();
         self.context.traces.tick(&*self.context);
         self.coordinator.send_replies(self.coordinator.locks.tick());

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use starling_coordinate::ReplicaResponse;
-use starling_message::{Inbox, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, Stamped};
+use starling_message::{
+    AdminMessage, Inbox, PeerMessage, ReplicaAnswer, ReplicaFailure, ReplicaRequest, ReplyTo, Stamped, workload,
+};
 use starling_ring::HostId;
 use uuid::Uuid;
 
@@ -44,6 +46,9 @@ impl Node {
             PeerMessage::Answer { reply_to, answer } => self.on_answer(reply_to, from, answer.into()),
             PeerMessage::Clock(message) => self.context.clock.on_message(from, message),
             PeerMessage::Sync(message) => self.anti_entropy.on_message(from, message),
+            PeerMessage::Admin(AdminMessage::Response { status: workload::STATUS, body, .. }) => {
+                self.on_workload_message(from, &body.0)
+            }
             PeerMessage::Admin(message) => self.context.platform.on_admin_message(from, message),
             PeerMessage::Trace(message) => self.context.traces.on_message(&*self.context, from, message),
             PeerMessage::Gossip { .. } | PeerMessage::Cluster(..) => {
@@ -99,12 +104,12 @@ impl Node {
 
     /// Carries out a read that was deferred with `Platform::read_later` or `Platform::search_later`.
     pub fn on_pending_read(&self, read: &PendingRead) {
-        self.read_deferred(read, Deferral::Long);
+        self.charge_read(read, || self.read_deferred(read, Deferral::Long));
     }
 
     /// Carries out a read that was deferred with `Platform::read_from_disk`.
     pub fn on_disk_read(&self, read: &PendingRead) {
-        self.read_deferred(read, Deferral::Disk);
+        self.charge_read(read, || self.read_deferred(read, Deferral::Disk));
     }
 
     fn read_deferred(&self, read: &PendingRead, deferral: Deferral) {

@@ -4,7 +4,6 @@ use starling_cluster::Metadata;
 use starling_settings::{Configuration, Settings};
 
 use crate::node::Node;
-use crate::shared::live_settings::longest_ms;
 
 impl Node {
     /// The settings in force, with the cluster's settings and the changes of [`Node::change_settings`].
@@ -52,10 +51,7 @@ impl Node {
     /// The longest time that a write can have taken which was in flight at `at_ms` in the cluster with this metadata, in milliseconds.
     #[doc(hidden)]
     pub fn write_timeout_at_ms(&self, metadata: &Metadata, at_ms: i64) -> u64 {
-        /// More than the longest possible timeout.
-        const EARLIER_MS: i64 = 15 * 60_000;
-        let of_cluster_ms = longest_ms(metadata, "write_request_timeout", at_ms.saturating_sub(EARLIER_MS));
-        of_cluster_ms.max(self.context.config.settings.write_request_timeout.ms)
+        self.context.write_timeout_at_ms(metadata, at_ms)
     }
 
     /// The number of violations since the start, by the guardrail's name and the outcome.

@@ -359,7 +359,9 @@ impl HintedHandoff {
         // A deletion that is newer may be forgotten by now: the hint would bring back what it deleted. The write may be older
         // than the hint by its timeout, and clocks differ.
         let config = &self.context.config;
-        let margin_ms = self.context.live.longest_write_ms.get() + config.settings.max_clock_skew.ms;
+        let made_ms = if hint.created_ms > now_ms { 0 } else { hint.created_ms.cast_signed() };
+        let margin_ms =
+            self.context.write_timeout_at_ms(&cluster.metadata, made_ms) + config.settings.max_clock_skew.ms;
         // A hint from the future was made by a wrong clock, so before the clocks were accepted.
         let accepted_ms = self.context.clock.stamp_time.accepted_ms().filter(|_| hint.created_ms > now_ms + margin_ms);
         let age_ms = now_ms.saturating_sub(accepted_ms.unwrap_or(hint.created_ms)) + margin_ms;

@@ -8,10 +8,8 @@ use starling_settings::{Configuration, Duration, Settings};
 use starling_sharded_lock::ShardedLock;
 use starling_storage::store::Store;
 
-/// How long a former timeout of reads counts for a node that starts, in milliseconds. No request lasts that long.
-const FORMER_READS_MS: i64 = 3_600_000;
-/// The same for writes, whose hints can wait for weeks.
-const FORMER_WRITES_MS: i64 = 30 * 86_400_000;
+/// How long a former timeout counts for a node that starts, in milliseconds. No request lasts that long.
+const FORMER_TIMEOUTS_MS: i64 = 3_600_000;
 
 /// The longest value that the cluster has had for a timeout since a time. Both are in milliseconds.
 pub(crate) fn longest_ms(metadata: &Metadata, key: &str, since_ms: i64) -> u64 {
@@ -49,6 +47,8 @@ pub(crate) struct LiveSettings {
     /// when a timeout is lowered.
     pub longest_read_ms: Number,
     pub longest_write_ms: Number,
+    /// The same for the reads of roles whose service level has no timeout.
+    pub longest_plain_read_ms: Number,
     /// The duration from which a request counts as slow.
     pub slow_us: Number,
     pub tombstone_warn_threshold: Number,
@@ -65,6 +65,7 @@ impl LiveSettings {
             write_timeout_ms: Number::default(),
             longest_read_ms: Number::default(),
             longest_write_ms: Number::default(),
+            longest_plain_read_ms: Number::default(),
             slow_us: Number::default(),
             tombstone_warn_threshold: Number::default(),
         };
@@ -99,9 +100,10 @@ impl LiveSettings {
     /// Takes the cluster's settings from the newest metadata.
     pub fn follow(&self, metadata: &Metadata, now_ms: i64) {
         for key in ["read_request_timeout", "range_request_timeout"] {
-            self.longest_read_ms.raise_to(longest_ms(metadata, key, now_ms - FORMER_READS_MS));
+            self.longest_read_ms.raise_to(longest_ms(metadata, key, now_ms - FORMER_TIMEOUTS_MS));
         }
-        self.longest_write_ms.raise_to(longest_ms(metadata, "write_request_timeout", now_ms - FORMER_WRITES_MS));
+        self.longest_write_ms.raise_to(longest_ms(metadata, "write_request_timeout", now_ms - FORMER_TIMEOUTS_MS));
+        self.longest_read_ms.raise_to(metadata.service_levels().longest_timeout_ms().map_or(0, u64::from));
         if self.configuration.read().follows(metadata.settings()) {
             return;
         }
@@ -117,6 +119,7 @@ impl LiveSettings {
         let settings = configuration.settings();
         let (read_ms, range_ms) = (settings.read_request_timeout.ms, settings.range_request_timeout.ms);
         self.longest_read_ms.raise_to(read_ms.max(range_ms));
+        self.longest_plain_read_ms.raise_to(read_ms.max(range_ms));
         self.longest_write_ms.raise_to(settings.write_request_timeout.ms);
         self.read_timeout_ms.set(read_ms);
         self.range_timeout_ms.set(range_ms);

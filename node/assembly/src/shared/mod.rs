@@ -24,3 +24,5 @@ pub(crate) mod troubles;
 mod view_barrier;
 pub(crate) mod view_requests;
 pub(crate) mod watermark;
+#[doc(hidden)]
+pub mod workloads;

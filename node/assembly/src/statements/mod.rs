@@ -7,7 +7,9 @@
 mod guardrails;
 mod prepared;
 pub(crate) mod processor;
+mod rate_limits;
 mod rehearsal;
 mod roles;
 pub(crate) mod schema_change;
+mod service_levels;
 mod system_table;

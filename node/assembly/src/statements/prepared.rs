@@ -1,13 +1,13 @@
 //! The prepared-statement cache, shared by all clients and limited in number and memory. A statement's id is a hash of
 //! keyspace and text, so it is the same on all nodes.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use starling_cluster::LogPosition;
-use starling_cql_lite::parser::parse_statement;
+use starling_cql_lite::parser::{parse_level_statement, parse_statement};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_query::plan::{self, Prepared};
@@ -59,7 +59,8 @@ struct Kept {
 
 #[derive(Default)]
 struct Entries {
-    by_id: HashMap<StatementId, Kept>,
+    /// The ids are numbers here: comparing a few of those costs less than hashing one.
+    by_id: BTreeMap<u128, Kept>,
     in_order: VecDeque<StatementId>,
     /// Memory of texts and plans, in bytes.
     bytes: usize,
@@ -120,7 +121,7 @@ impl PreparedStatements {
     pub fn get(&self, id: &[u8]) -> Option<Entry> {
         let id: StatementId = id.try_into().ok()?;
         let entries = self.entries.read();
-        let kept = entries.by_id.get(&id)?;
+        let kept = entries.by_id.get(&u128::from_le_bytes(id))?;
         if !kept.is_used.load(Ordering::Relaxed) {
             kept.is_used.store(true, Ordering::Relaxed);
         }
@@ -129,7 +130,9 @@ impl PreparedStatements {
 
     /// Whether the statement with this id is cached, and is a SELECT.
     pub fn is_select(&self, id: &[u8]) -> bool {
-        let is_select = |id| self.entries.read().by_id.get(&id).is_some_and(|kept| kept.entry.prepared.is_select());
+        let is_select = |id| {
+            self.entries.read().by_id.get(&u128::from_le_bytes(id)).is_some_and(|kept| kept.entry.prepared.is_select())
+        };
         StatementId::try_from(id).is_ok_and(is_select)
     }
 
@@ -152,7 +155,7 @@ impl PreparedStatements {
             return Err(CqlError::Invalid(message));
         }
         let mut entries = self.entries.write();
-        if let Some(known) = entries.by_id.get_mut(&id) {
+        if let Some(known) = entries.by_id.get_mut(&u128::from_le_bytes(id)) {
             let before = std::mem::replace(&mut known.entry, entry);
             // The same id means the same text, but the columns may have changed.
             known.is_used = AtomicBool::new(true);
@@ -164,7 +167,7 @@ impl PreparedStatements {
         self.make_room(&mut entries, 1, bytes);
         entries.bytes += bytes;
         entries.in_order.push_back(id);
-        entries.by_id.insert(id, Kept { entry, is_used: AtomicBool::new(false) });
+        entries.by_id.insert(u128::from_le_bytes(id), Kept { entry, is_used: AtomicBool::new(false) });
         Ok(())
     }
 
@@ -182,11 +185,11 @@ impl Entries {
     /// Evicts the oldest entry that was not run since it was last considered (CLOCK); `false` if the cache is empty.
     fn drop_one(&mut self) -> bool {
         while let Some(id) = self.in_order.pop_front() {
-            match self.by_id.get(&id) {
+            match self.by_id.get(&u128::from_le_bytes(id)) {
                 Some(kept) if kept.is_used.swap(false, Ordering::Relaxed) => self.in_order.push_back(id),
                 Some(kept) => {
                     self.bytes -= kept.entry.size_bytes();
-                    self.by_id.remove(&id);
+                    self.by_id.remove(&u128::from_le_bytes(id));
                     return true;
                 }
                 None => return true,
@@ -204,8 +207,11 @@ pub fn parse(cluster: &ClusterState, keyspace: Option<&str>, text: &str) -> Resu
             text.len()
         )));
     }
-    let parsed = parse_statement(text).map_err(|error| CqlError::Syntax(syntax_error_message(text, &error)))?;
-    plan::prepare(cluster.schema(), keyspace, parsed)
+    match parse_statement(text).map_err(|error| parse_level_statement(text).unwrap_or(Err(error))) {
+        Ok(parsed) => plan::prepare(cluster.schema(), keyspace, parsed),
+        Err(Ok(of_levels)) => Prepared::of_level_statement(cluster.schema(), of_levels),
+        Err(Err(error)) => Err(CqlError::Syntax(syntax_error_message(text, &error))),
+    }
 }
 
 /// Parses and plans a statement that is to be prepared. Returns the keyspace only if the statement depends on it: one
@@ -291,7 +297,7 @@ mod tests {
             let id = statement_id(None, &text);
             kept.put(id, entry(&text)).expect("small");
             assert!(kept.get(&hot).is_some(), "gone after {number}");
-            assert!(kept.entries.read().by_id.contains_key(&id), "the newest is kept");
+            assert!(kept.entries.read().by_id.contains_key(&u128::from_le_bytes(id)), "the newest is kept");
             assert!(kept.entries.read().in_order.len() <= 10);
         }
         assert_eq!(kept.size(), (10, kept.entries.read().bytes));

@@ -28,6 +28,7 @@ use crate::shared::context::Context;
 use crate::shared::metrics::OperationKind;
 use crate::shared::statistics::SAMPLE_ONE_IN;
 use crate::shared::traces::{Description, Plan, TraceKey, TraceWish};
+use crate::shared::workloads::work::PARSED_BYTE_NS;
 
 /// Maximum number of statements in one BATCH message; the protocol's count has 16 bits.
 const BATCH_STATEMENTS_MAX: usize = 65_535;
@@ -79,7 +80,12 @@ impl QueryProcessor {
     ) {
         let mut call = ClientCall::new(ticket, &request, self.context.now().us);
         call.trace = trace;
-        call.audit = self.context.audit.is_some().then(|| Draft::new(session, &request));
+        if let Some(account) = session.account.get() {
+            call.account = Some(account.clone());
+        }
+        if self.context.audit.is_some() {
+            call.rare.get_or_insert_default().audit = Some(Draft::new(session, &request));
+        }
         let Some(cluster_state) = self.context.cluster_state() else {
             let error = CqlError::IsBootstrapping("This node is still joining the cluster".into());
             return call.fail(&self.context, error);
@@ -118,18 +124,20 @@ impl QueryProcessor {
         session: &Session,
         request: ClientRequest,
     ) -> Result<(), CqlError> {
-        call.seen_until = request.stamp().and_then(|stamp| self.context.clock.follow_client(stamp));
+        if let Some(until) = request.stamp().and_then(|stamp| self.context.clock.follow_client(stamp)) {
+            call.rare.get_or_insert_default().seen_until = Some(until);
+        }
         let statements = &self.context.statistics.statements;
         match request {
             ClientRequest::Query { text, parameters } => {
-                note(call, |draft| draft.add_text(&text));
+                note_text(call, &text);
                 let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
                 let prepared = prepared::parse(cluster_state, keyspace.as_deref(), &text)?;
                 call.statement = statements.of(&text, &prepared);
                 self.run(cluster_state, call, session, &prepared, parameters)
             }
             ClientRequest::Prepare { text, keyspace } => {
-                note(call, |draft| draft.add_text(&text));
+                note_text(call, &text);
                 session.with_grants(cluster_state, |_| Ok(()))?;
                 let keyspace = keyspace.or_else(|| session.keyspace());
                 let (id, entry) = self.prepared.prepare(cluster_state, statements, keyspace, &text)?;
@@ -197,6 +205,9 @@ impl QueryProcessor {
         mut parameters: Parameters,
     ) -> Result<(), CqlError> {
         call.operation = OperationKind::expected(prepared);
+        if let Some(statement) = prepared.level_statement() {
+            return self.run_level_statement(cluster_state, call, session, statement);
+        }
         let sees_all = authorize(cluster_state, session, prepared)?;
         self.admit(cluster_state, prepared)?;
         if let Some(state) = &mut parameters.paging_state {
@@ -234,6 +245,19 @@ impl QueryProcessor {
         } else if call.statement.is_some() {
             self.sample_partitions(call, &bound, &context);
         }
+        self.check_rates(cluster_state, call, &bound)?;
+        self.execute(cluster_state, call, (session, sees_all), bound, &parameters)
+    }
+
+    #[inline(always)]
+    fn execute(
+        &self,
+        cluster_state: &Arc<ClusterState>,
+        call: &mut ClientCall,
+        (session, sees_all): (&Session, bool),
+        bound: Operation,
+        parameters: &Parameters,
+    ) -> Result<(), CqlError> {
         let bound = match bound {
             Operation::Truncate { statement, .. } | Operation::Other(statement) => {
                 return self.run_other(cluster_state, call, session, statement);
@@ -253,7 +277,7 @@ impl QueryProcessor {
                 session.set_keyspace(&keyspace);
                 call.respond(&self.context, ClientResponse::SetKeyspace(keyspace));
             }
-            write => self.write(cluster_state, call, write, sees_all, &parameters),
+            write => self.write(cluster_state, call, write, sees_all, parameters),
         }
         Ok(())
     }
@@ -383,7 +407,7 @@ impl QueryProcessor {
                 }
                 BatchStatement::Text(text) => {
                     text_bytes += text.len();
-                    note(call, |draft| draft.add_text(&text));
+                    note_text(call, &text);
                     let prepared = prepared::parse(cluster_state, keyspace.as_deref(), &text)?;
                     first = first.or_else(|| counters.of(&text, &prepared));
                     Arc::new(prepared)
@@ -411,14 +435,21 @@ impl QueryProcessor {
         let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
         let operation = plan::bind_batch(kind, parts, &context)?;
         self.sample_partitions(call, &operation, &context);
+        self.check_rates(cluster_state, call, &operation)?;
         self.write(cluster_state, call.take(), operation, sees_all, parameters);
         Ok(())
     }
 }
 
+/// Notes a statement that has to be parsed.
+fn note_text(call: &mut ClientCall, text: &str) {
+    call.account.iter().for_each(|account| account.charge(text.len() as u64 * PARSED_BYTE_NS));
+    note(call, |draft| draft.add_text(text));
+}
+
 /// Notes something of the request for the audit log, if there is one.
 fn note(call: &mut ClientCall, write: impl FnOnce(&mut Draft)) {
-    if let Some(draft) = &mut call.audit {
+    if let Some(draft) = call.rare.as_mut().and_then(|rare| rare.audit.as_mut()) {
         write(draft);
     }
 }

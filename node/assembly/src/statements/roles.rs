@@ -157,7 +157,7 @@ impl QueryProcessor {
 }
 
 /// The role that has logged in.
-fn logged_in(cluster: &ClusterState, session: &Session) -> Result<String, CqlError> {
+pub(super) fn logged_in(cluster: &ClusterState, session: &Session) -> Result<String, CqlError> {
     let role = session.with_grants(cluster, |grants| Ok(grants.role.clone()))?;
     if role.is_empty() {
         let message = "You have to be logged in and not anonymous to perform this request";

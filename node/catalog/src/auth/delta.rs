@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use starling_format::Since;
 
+use super::service_levels::{ServiceLevel, ServiceLevels};
 use super::{AddressRange, Role, Roles};
 
 /// What was put under each key; `None` where it was removed.
@@ -20,6 +21,10 @@ pub struct RolesDelta {
     /// The changes of the cluster's settings. They travel here because the released kinds of log entries cannot grow.
     #[serde(with = "Since::<8>")]
     settings: Put<String>,
+    #[serde(with = "Since::<8>")]
+    service_levels: Put<ServiceLevel>,
+    #[serde(with = "Since::<8>")]
+    attached_levels: Put<String>,
 }
 
 impl RolesDelta {
@@ -29,7 +34,7 @@ impl RolesDelta {
             roles: difference(&from.by_name, &to.by_name),
             identities: difference(&from.identities, &to.identities),
             cidr_groups: difference(&from.cidr_groups, &to.cidr_groups),
-            settings: Put::new(),
+            ..RolesDelta::default()
         }
     }
 
@@ -43,6 +48,25 @@ impl RolesDelta {
     #[doc(hidden)]
     pub fn settings(&self) -> &BTreeMap<String, Option<String>> {
         &self.settings
+    }
+
+    /// The same with the difference that turns the service levels `from` into `to`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_service_levels(self, from: &ServiceLevels, to: &ServiceLevels) -> Self {
+        RolesDelta {
+            service_levels: difference(&from.by_name, &to.by_name),
+            attached_levels: difference(&from.attached, &to.attached),
+            ..self
+        }
+    }
+
+    /// Applies the difference to the service levels. A dropped role loses its level.
+    #[doc(hidden)]
+    pub fn apply_to_levels(&self, levels: &mut ServiceLevels) {
+        apply(&self.service_levels, &mut levels.by_name);
+        apply(&self.attached_levels, &mut levels.attached);
+        levels.attached.retain(|role, _| !matches!(self.roles.get(role), Some(None)));
     }
 
     /// Whether nothing differs.

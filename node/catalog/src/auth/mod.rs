@@ -15,6 +15,8 @@ mod permission;
 mod resource;
 mod role;
 pub mod sasl;
+#[doc(hidden)]
+pub mod service_levels;
 pub mod throttle;
 
 pub use address_range::AddressRange;

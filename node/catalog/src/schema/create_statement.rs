@@ -8,7 +8,7 @@ use starling_cql_lite::types::CqlType;
 use super::name::{quote_name, quote_text};
 use super::property::PropertyValue;
 use super::table_options::{CLIENT_TIMESTAMPS, ClientTimestamps, TEXT_OPTIONS};
-use super::{Column, ColumnKind, Index, Keyspace, MaterializedView, Table, TableRole};
+use super::{Column, ColumnKind, Index, Keyspace, MaterializedView, Table, TableRole, rate_limit};
 
 /// The CREATE KEYSPACE statement of a keyspace; a CQL comment for system keyspaces.
 pub fn create_keyspace(keyspace: &Keyspace) -> String {
@@ -146,6 +146,9 @@ fn options(table: &Table, internals: bool, is_virtual: bool) -> String {
         named.extend(TEXT_OPTIONS.iter().map(|name| (*name, options.text_value(name))));
         if options.client_timestamps() != ClientTimestamps::Honour {
             named.push((CLIENT_TIMESTAMPS, options.text_value(CLIENT_TIMESTAMPS)));
+        }
+        if options.texts.contains_key(rate_limit::OPTION) {
+            named.push((rate_limit::OPTION, options.text_value(rate_limit::OPTION)));
         }
         if table.role() != TableRole::ViewEntries {
             named.push(("default_time_to_live", PropertyValue::bare(options.default_ttl_s.to_string())));

@@ -25,6 +25,8 @@ mod lookup;
 mod mask;
 mod materialized_view;
 pub mod property;
+#[doc(hidden)]
+pub mod rate_limit;
 mod record;
 mod replication;
 mod role;

@@ -87,7 +87,15 @@ enum KindRecord {
 impl Schema {
     /// A feature of this schema that cannot be stored in a format version; `None` if there is none.
     pub fn feature_newer_than(&self, version: FormatVersion) -> Option<&'static str> {
-        if version.number() >= 7 {
+        let is_limited = |options: &TableOptions| options.texts.contains_key(super::rate_limit::OPTION);
+        if version.number() >= 8 {
+            None
+        } else if self
+            .tables()
+            .any(|table| is_limited(&table.options) || table.views.iter().any(|view| is_limited(&view.options)))
+        {
+            Some("The option per_partition_rate_limit")
+        } else if version.number() == 7 {
             None
         } else if self.tables().any(|table| table.stream.is_some()) {
             Some("Change streams")

@@ -135,4 +135,13 @@ pub(super) const REPORTS: &[Definition] = &[
             windows bigint, windows_limit bigint, expired_bytes bigint, expired_waits_for text, measured_at timestamp,
             PRIMARY KEY (keyspace_name, table_name))",
     ),
+    report(
+        87,
+        "the work that each role has caused on this node, and the requests that this node has coordinated for it",
+        "CREATE TABLE role_stats (
+            role text PRIMARY KEY, service_level text, shares bigint, max_requests_per_second bigint,
+            requests_per_second double, work_us_per_second bigint, p50_us bigint, p99_us bigint, wait_us bigint,
+            requests bigint, work_us bigint, errors bigint, refused_by_rate bigint, refused_by_partition bigint,
+            refused_by_overload bigint)",
+    ),
 ];

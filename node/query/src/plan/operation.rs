@@ -60,8 +60,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Calls `visit` with the table, the token and the key of each partition that the operation names. Of a write that has to read
-    /// first, only the first partition is known.
+    /// Calls `visit` with the table, the token and the key of each partition that the operation names.
     pub fn for_each_partition(&self, mut visit: impl FnMut(&Table, Token, &[u8])) {
         let mut visit_target = |table: &Table, target: &ReadTarget| {
             if let ReadTarget::Partition { token, key } = target {
@@ -71,11 +70,7 @@ impl Operation {
         match self {
             Operation::Read(read) => read.targets.iter().for_each(|target| visit_target(read.table(), target)),
             Operation::Conditional(write) => visit_target(write.table(), &write.read_command(0).target),
-            Operation::ReadThenWrite(pending) => {
-                if let Some((table, command)) = pending.table().zip(pending.next_command()) {
-                    visit_target(table, &command.target);
-                }
-            }
+            Operation::ReadThenWrite(pending) => pending.for_each_partition(visit),
             Operation::Write(write) | Operation::Count(write) => {
                 for TableMutation { table, mutation } in &write.mutations {
                     visit(table, mutation.partition.token, &mutation.partition.key);

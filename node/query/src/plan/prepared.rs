@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use starling_catalog::schema::{ColumnKind, Schema, Table};
+use starling_cql_lite::ast::service_level::LevelStatement;
 use starling_cql_lite::ast::{BatchKind, Explain, Identifier, ParsedStatement, Permission, Selection, Statement};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -70,6 +71,7 @@ enum Plan {
     Use(String),
     Truncate(Arc<Table>, Arc<Statement>),
     Other(Arc<Statement>),
+    ServiceLevel(Arc<LevelStatement>),
 }
 
 impl Plan {
@@ -206,6 +208,20 @@ impl Prepared {
         (!info.is_virtual).then_some(&*info.table)
     }
 
+    /// Prepares a statement about service levels. Like LIST USERS, it has neither variables nor known columns.
+    #[doc(hidden)]
+    pub fn of_level_statement(schema: &Schema, statement: LevelStatement) -> Result<Prepared, CqlError> {
+        let similar = ParsedStatement { statement: Statement::ListUsers, markers: Vec::new(), tokens: 0 };
+        Ok(Prepared { plan: Plan::ServiceLevel(statement.into()), ..prepare_plain(schema, None, similar)? })
+    }
+
+    /// The statement, if it is about service levels. It runs without being bound.
+    #[doc(hidden)]
+    #[inline]
+    pub fn level_statement(&self) -> Option<&LevelStatement> {
+        if let Plan::ServiceLevel(statement) = &self.plan { Some(statement) } else { None }
+    }
+
     /// Warnings that are sent with every response to the statement.
     pub fn warnings(&self) -> Vec<String> {
         match &self.plan {
@@ -248,7 +264,7 @@ impl Prepared {
                 part.precondition.iter().try_for_each(|_| check(Permission::Select, &part.info.table))
             }),
             Plan::Truncate(table, _) => check(Permission::Modify, table),
-            Plan::Use(_) | Plan::Other(_) => Ok(()),
+            Plan::Use(_) | Plan::Other(_) | Plan::ServiceLevel(_) => Ok(()),
         }
     }
 
@@ -339,6 +355,7 @@ impl Prepared {
             Plan::Truncate(table, statement) => {
                 Operation::Truncate { table: Arc::clone(table), statement: Arc::clone(statement) }
             }
+            Plan::ServiceLevel(_) => return Err(invalid("A statement about service levels has no values to bind")),
             Plan::Other(statement) => Operation::Other(Arc::clone(statement)),
         })
     }

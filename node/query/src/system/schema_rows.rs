@@ -6,6 +6,7 @@ use bytes::Bytes;
 use starling_catalog::schema::property::PropertyValue;
 use starling_catalog::schema::{
     CLIENT_TIMESTAMPS, ClientTimestamps, Column, ColumnKind, EMPTY_TYPE, Keyspace, Schema, Table, TableOptions,
+    rate_limit,
 };
 use starling_catalog::system::is_virtual_only;
 use starling_cql_lite::types::CqlType;
@@ -217,7 +218,7 @@ fn extensions(options: &TableOptions) -> Bytes {
         ClientTimestamps::Honour => None,
         ClientTimestamps::Server => Some((CLIENT_TIMESTAMPS.to_owned(), "server".to_owned())),
     };
-    text_map(own.iter().map(|(name, value)| (name, value)))
+    text_map(own.iter().map(|(name, value)| (name, value)).chain(options.texts.get_key_value(rate_limit::OPTION)))
 }
 
 fn simple(options: &TableOptions, name: &'static str) -> Bytes {

@@ -5,7 +5,7 @@ use std::iter;
 
 use starling_cql_lite::ast::Position;
 use starling_cql_lite::lexer::{Lexer, Token, TokenKind};
-use starling_cql_lite::parser::{SyntaxError, parse_statement};
+use starling_cql_lite::parser::{SyntaxError, parse_level_statement, syntax_error};
 
 use super::Category;
 
@@ -39,11 +39,15 @@ pub fn kind(text: &str) -> (Category, String) {
     let verb = words.find(|word| !["EXPLAIN", "ANALYZE", "ANALYSE"].contains(&word.as_str())).unwrap_or_default();
     let category = match verb.as_str() {
         "CREATE" | "ALTER" | "DROP" | "ADD" => {
+            if parse_level_statement(text).is_some() {
+                return (Category::Dcl, format!("{verb}_SERVICE_LEVEL"));
+            }
             let object = words.take(WORDS_BEFORE_OBJECT_MAX).find(|word| OBJECTS.contains(&word.as_str()));
             let Some(object) = object else { return (Category::Other, verb) };
             let category = if OF_ROLES.contains(&object.as_str()) { Category::Dcl } else { Category::Ddl };
             return (category, format!("{verb}_{object}"));
         }
+        "ATTACH" | "DETACH" => return (Category::Dcl, format!("{verb}_SERVICE_LEVEL")),
         "GRANT" | "REVOKE" | "LIST" => Category::Dcl,
         "TRUNCATE" => Category::Ddl,
         "INSERT" | "UPDATE" | "DELETE" => Category::Dml,
@@ -67,7 +71,7 @@ fn words(text: &str) -> impl Iterator<Item = String> {
 
 /// The text with `?` in place of passwords, and of everything from a syntax error on.
 pub fn without_passwords(text: &str) -> Cow<'_, str> {
-    let error = parse_statement(text).err();
+    let error = syntax_error(text);
     if error.is_none() && !may_have_password(text) {
         return Cow::Borrowed(text);
     }
@@ -77,7 +81,7 @@ pub fn without_passwords(text: &str) -> Cow<'_, str> {
 /// As [`without_passwords`], and also with `?` in place of users' data. The literals of schema statements stay.
 pub fn without_values(text: &str) -> Cow<'_, str> {
     let hides_values = !matches!(kind(text).0, Category::Ddl | Category::Dcl);
-    Cow::Owned(redacted(text, parse_statement(text).err().as_ref(), hides_values))
+    Cow::Owned(redacted(text, syntax_error(text).as_ref(), hides_values))
 }
 
 /// The message of a syntax error for the client. The parser's message quotes the statement, and applications log

@@ -300,6 +300,9 @@ fn identity_of(settings: &Settings, stored: &identity::Stored, seeds: Vec<Socket
 
 impl Running {
     fn spawn_timers(&mut self) {
+        if self.native.needs_login() {
+            self.tasks.push(spawn_essential("fairness", self.native.clone().share_between_roles()));
+        }
         let (node, world) = (self.node.clone(), self.world.clone());
         self.tasks.push(spawn_essential("gossip", async move {
             let mut interval = tokio::time::interval(CLUSTER_TICK);

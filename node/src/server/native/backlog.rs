@@ -18,7 +18,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// That happens to requests that were queued before the response rate was measured, or before the rate dropped. The
 /// deadline is below the read timeout of 5 s. A shorter deadline would shed the end of a burst that clients with long
 /// timeouts would have waited for.
-const DEADLINE: Duration = Duration::from_secs(4);
+pub(super) const DEADLINE: Duration = Duration::from_secs(4);
 /// Length of the window over which a connection's response rate is measured. With a shorter window, a disk stall looks
 /// like overload. With a longer window, more requests are accepted before the first refusal. Sensible range: 0.5 s to 2
 /// s.
@@ -90,7 +90,7 @@ impl Backlog {
         }
     }
 
-    /// Records that the next request is blocked by the node's limit of in-flight requests.
+    /// Records that the next request is blocked by the node's or the role's limit of in-flight requests.
     pub fn note_full_node(&mut self) {
         self.is_node_full = true;
     }

@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use starling_assembly::client::{ClientName, ClientRequest, ClientResponse, ClientSink, Session};
 use starling_assembly::traces::{TraceKey, TraceWish};
+use starling_assembly::workloads::work::CLIENT_BYTE_NS;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::response::{ResponseHead, write_error, write_event};
@@ -21,8 +22,10 @@ use uuid::Uuid;
 
 use super::budget::{Budget, has_little_unread};
 use super::clients::ClientFacts;
+use super::fairness::gate::{Gate, Pass};
 use super::outgoing::{Batch, Framing, Outgoing};
 use super::reader::Reader;
+use super::request_facts::RequestFacts;
 use super::spread::RequestCost;
 use super::{NativeServer, responses};
 
@@ -75,6 +78,8 @@ pub struct Connection {
     response_bytes_estimate: AtomicUsize,
     pub(super) peer: Peer,
     pub(super) session: Session,
+    /// The gate of the role that has logged in.
+    pub(super) gate: OnceLock<Arc<Gate>>,
     pub(super) facts: ClientFacts,
     pub(super) request_cost: RequestCost,
     /// Trace ids of the in-flight requests that are traced, by stream id.
@@ -267,6 +272,7 @@ impl Connection {
     fn new(server: Arc<NativeServer>, peer: Peer) -> Self {
         Connection {
             session: if server.needs_login() { Session::closed() } else { Session::default() }.from(peer.address),
+            gate: OnceLock::new(),
             facts: ClientFacts::new(),
             request_cost: RequestCost::default(),
             server,
@@ -511,21 +517,15 @@ impl Connection {
     }
 }
 
-/// Packs the facts that a response needs about its request into one number: the stream id, whether the client wants a
-/// trace, whether it wants a timestamp, and the request's size, which is needed to release its memory.
-pub(super) fn request_number(stream: i16, is_traced: bool, is_stamped: bool, size_bytes: usize) -> u64 {
-    (size_bytes as u64) << 18 | u64::from(is_stamped) << 17 | u64::from(is_traced) << 16 | u64::from(stream as u16)
-}
-
 impl ClientSink for Connection {
     fn respond(&self, request: u64, response: ClientResponse) {
-        let stream = request as u16 as i16;
+        let RequestFacts { stream, is_traced, is_stamped, pass_tick, request_bytes } = RequestFacts::unpack(request);
         let mut head = ResponseHead::new(self.version.load(Ordering::Relaxed), stream);
-        if request >> 16 & 1 == 1 {
+        if is_traced {
             // If two requests use the same stream id, only the trace id of the later request is kept.
             head.tracing_id = self.traces.lock().remove(&stream);
         }
-        if request >> 17 & 1 == 1 {
+        if is_stamped {
             // The clock's latest timestamp is not earlier than anything that the response reports.
             head.stamp = Some(self.server.node.clock().last_stamp());
         }
@@ -536,7 +536,11 @@ impl ClientSink for Connection {
             self.append_response(&head, &response);
         }
         drop(response);
-        self.end((request >> 18) as usize);
+        self.end(request_bytes);
+        if let Some(gate) = self.gate.get() {
+            gate.account.charge((request_bytes + size_bytes) as u64 * CLIENT_BYTE_NS);
+            pass_tick.inspect(|&tick| gate.release(Pass { requests: 1, tick }));
+        }
     }
 
     fn takes_encoded_rows(&self) -> bool {
@@ -575,7 +579,7 @@ mod tests {
         let rows = ClientResponse::Rows { metadata, page, descriptions: ColumnMetadata::Full };
         for (response, opcode) in [(ClientResponse::Void, Opcode::Result), (rows, Opcode::Error)] {
             let before = connection.outgoing.lock().unread_bytes();
-            connection.respond(request_number(1, false, false, 0), response);
+            connection.respond(RequestFacts::default().pack(), response);
             assert_eq!(connection.outgoing.lock().frames()[before + OPCODE], opcode as u8);
         }
         connection.budget().written(1 << 40);

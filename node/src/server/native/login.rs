@@ -12,6 +12,7 @@ use starling_settings::Authorizer;
 use starling_settings::audit::AuditEvent;
 
 use super::NativeServer;
+use super::connection::Connection;
 use super::connection::Peer;
 
 /// The authenticator class that is announced to clients. Drivers recognise this Cassandra class and send a password.
@@ -156,7 +157,11 @@ impl NativeServer {
     }
 
     /// Records a successful login in the metrics and the audit log.
-    pub(super) fn note_login(&self, session: &Session) {
+    pub(super) fn note_login(&self, connection: &Connection) {
+        let session = &connection.session;
+        if let Some(account) = self.node.open_account(session) {
+            connection.gate.get_or_init(|| self.fairness.gate_of(account));
+        }
         self.figures.logins.fetch_add(1, Ordering::Relaxed);
         self.world.audit(AuditEvent::login(session.role().as_deref(), session.address(), None));
     }

@@ -14,7 +14,7 @@
 //! 4. `budget.rs` accounts for the memory that all connections share.
 //! 5. Requests are queued in `backlog.rs` until it is their connection's turn (`turns.rs`). A request that would wait too
 //!    long is refused with OVERLOADED, either on arrival or while it is queued. All other requests go to the node
-//!    (`assembly`), which answers them in any order.
+//!    (`assembly`), which answers them in any order. While roles compete, `fairness` limits the turns of each role.
 //! 6. The reader executes requests itself, which is the shortest path. If it has a backlog of expensive requests, `spread.rs` hands
 //!    the SELECTs to the other cores. Writes stay with the reader, so that they get their timestamps in the order of their arrival.
 //! 7. `outgoing.rs` collects responses, and the connection's writer encodes and sends them in batches. `events.rs` sends
@@ -30,6 +30,7 @@ mod connection;
 pub(crate) mod drain;
 pub(in crate::server) mod encryption;
 pub mod events;
+mod fairness;
 mod handshake;
 mod inbound;
 mod login;
@@ -37,6 +38,7 @@ mod login_runtime;
 pub(in crate::server) mod outgoing;
 mod quic;
 mod reader;
+mod request_facts;
 mod requests;
 mod responses;
 mod spread;
@@ -200,6 +202,7 @@ pub struct NativeServer {
     pub(in crate::server) clients: clients::Clients,
     pub(in crate::server) listeners: Arc<events::EventListeners>,
     spread_queue: spread::SpreadQueue,
+    pub(in crate::server) fairness: fairness::Fairness,
 }
 
 impl NativeServer {
@@ -246,6 +249,7 @@ impl NativeServer {
             figures: NativeMetrics::default(),
             clients: clients::Clients::default(),
             spread_queue: spread::SpreadQueue::default(),
+            fairness: fairness::Fairness::default(),
         }))
     }
 

@@ -22,11 +22,12 @@ use tokio::time::Instant;
 use super::backlog::Backlog;
 use super::budget::Reservation;
 use super::closing::LastRequests;
-use super::connection::{Backoff, Connection, FinishOnDrop, request_number};
+use super::connection::{Backoff, Connection, FinishOnDrop};
 use super::inbound::{Broken, Inbound, Next};
 use super::outgoing::Framing;
+use super::request_facts::RequestFacts;
 use super::spread::Job;
-use super::turns::Turn;
+use super::turns::{Admission, Turn};
 use super::{NativeServer, ServerState, cluster_creation, handshake, login, requests};
 
 /// Size of a read from a connection with little traffic, in bytes; an idle connection holds no larger buffer.
@@ -80,6 +81,7 @@ pub(super) struct Reader {
     pub(super) backlog_reservation: Reservation,
     /// Backoff of the first queued request while it waits for memory or an in-flight slot.
     pub(super) backoff: Backoff,
+    pub(super) admission: Admission,
     /// Size of the next read, in bytes.
     pub(super) read_size_bytes: usize,
     /// Time by which more bytes must arrive.
@@ -114,6 +116,7 @@ impl Reader {
             backlog: Backlog::default(),
             backlog_reservation: Reservation::new(server.budget.clone()),
             backoff: Backoff::default(),
+            admission: Admission::None,
             read_size_bytes: READ_BYTES_MIN,
             deadline: Some(Instant::now() + HANDSHAKE_TIMEOUT),
             progress_bytes: 0,
@@ -392,7 +395,7 @@ impl Reader {
         if let Err(error) = outcome {
             return Err(self.refuse_login(head, &error));
         }
-        self.server.note_login(&self.connection.session);
+        self.server.note_login(&self.connection);
         self.awaits_login = false;
         self.deadline = None;
         self.connection.append(|out| write_auth_success(out, head, None));
@@ -441,8 +444,10 @@ impl Reader {
             }
             request if self.version.is_some() && requests::is_for_node(&request) => {
                 let sink: Arc<dyn ClientSink> = self.connection.clone();
-                let number = request_number(header.stream, is_traced, payload.stamp.is_some(), size_bytes);
-                let ticket = ClientTicket { sink, request: number };
+                let (is_stamped, pass_tick) = (payload.stamp.is_some(), self.admission.use_pass());
+                let facts =
+                    RequestFacts { stream: header.stream, is_traced, is_stamped, pass_tick, request_bytes: size_bytes };
+                let ticket = ClientTicket { sink, request: facts.pack() };
                 self.turn_frames = self.turn_frames.saturating_sub(REQUEST_IN_FRAMES).max(1);
                 let request = requests::to_client_request(header.version, body, payload, request);
                 if let Some(request) = request {
@@ -486,7 +491,7 @@ impl Reader {
     }
 
     fn overloaded(&self, head: &ResponseHead<'_>) {
-        self.server.figures.overloaded.fetch_add(1, Ordering::Relaxed);
+        self.count_overload();
         let message = "Too many requests or request bytes are in flight on this node; nothing was done";
         self.connection.append(|out| write_error(out, head, &CqlError::Overloaded(message.to_owned())));
     }
@@ -511,7 +516,7 @@ impl Reader {
         match next {
             login::Next::Ready => {
                 if self.server.needs_login() {
-                    self.server.note_login(&self.connection.session);
+                    self.server.note_login(&self.connection);
                 }
                 self.deadline = None;
                 self.connection.start(head.version, negotiated.framing, |out| write_ready(out, head));

@@ -13,14 +13,21 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::frame::Header;
 use starling_cql_lite::protocol::response::{ResponseHead, write_error};
 use tokio::io::AsyncRead;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::backlog::QueuedRequest;
+use super::backlog::{DEADLINE, QueuedRequest};
+use super::fairness::gate::Pass;
 use super::reader::{Close, Reader, SMALL_FRAME_BYTES, read_some};
 use super::spread::Job;
 
 /// A turn ends after this time, even if it started only a few requests. Sensible range: 0.2 to 5 ms.
 const TURN: Duration = Duration::from_millis(1);
+
+/// How often a connection that waits for a pass looks for late requests, and for the end of the server.
+const HELD_RECHECK: Duration = Duration::from_millis(100);
+/// A connection counts as new for this many requests.
+const NEW_REQUESTS: u64 = 16;
 
 /// Why a turn ended.
 pub(super) enum Turn {
@@ -30,9 +37,75 @@ pub(super) enum Turn {
     Over,
     /// The next request cannot start until other requests release memory or an in-flight slot.
     Blocked,
+    /// The connection waits for a pass.
+    Held,
+}
+
+/// A connection's place at the [gate](super::fairness::gate) of its role.
+pub(super) enum Admission {
+    None,
+    Awaited(oneshot::Receiver<Pass>),
+    Granted(Pass),
+}
+
+impl Admission {
+    /// Takes one request off the pass, if there is one. Returns the tick of that pass.
+    pub fn use_pass(&mut self) -> Option<u8> {
+        let Admission::Granted(Pass { requests, tick }) = *self else { return None };
+        *self = if requests > 1 { Admission::Granted(Pass { requests: requests - 1, tick }) } else { Admission::None };
+        Some(tick)
+    }
+
+    /// Waits for the pass, at most for [`HELD_RECHECK`]. Cancellation loses nothing.
+    async fn wait(&mut self) {
+        if let Admission::Awaited(pass) = self
+            && let Ok(pass) = tokio::time::timeout(HELD_RECHECK, pass).await
+        {
+            *self = pass.map_or(Admission::None, Admission::Granted);
+        }
+    }
 }
 
 impl Reader {
+    pub(super) fn count_overload(&self) {
+        self.server.figures.overloaded.fetch_add(1, Ordering::Relaxed);
+        self.connection.gate.get().inspect(|gate| _ = gate.account.refused_by_overload.fetch_add(1, Ordering::Relaxed));
+    }
+
+    /// Whether the role's window lets a request start. If not, the connection has asked for a pass.
+    fn may_start(&mut self, request: &QueuedRequest) -> bool {
+        let Some(gate) = self.connection.gate.get().filter(|_| request.can_be_shed()) else { return true };
+        match self.admission {
+            Admission::None if gate.has_window() && !self.server.is_closed() => {
+                let is_new = self.connection.facts.requests.load(Ordering::Relaxed) < NEW_REQUESTS;
+                self.admission = Admission::Awaited(gate.ask(self.backlog.len() as u32 + 1, is_new));
+                false
+            }
+            Admission::None => true,
+            Admission::Awaited(_) => self.server.is_closed(),
+            Admission::Granted(_) => {
+                gate.account.waited_us.fetch_add(request.arrived_at.elapsed().as_micros() as u64, Ordering::Relaxed);
+                true
+            }
+        }
+    }
+
+    /// Whether the request has waited for a pass for so long that its client has probably given up.
+    fn is_held_too_long(&self, request: &QueuedRequest) -> bool {
+        let Some(gate) = self.connection.gate.get().filter(|gate| gate.has_window()) else { return false };
+        let level_timeout = Duration::from_millis(gate.account.timeout_ms().unwrap_or(0));
+        request.can_be_shed() && request.arrived_at.elapsed() > DEADLINE.max(level_timeout)
+    }
+
+    fn return_pass(&mut self) {
+        let Some(gate) = self.connection.gate.get() else { return };
+        match std::mem::replace(&mut self.admission, Admission::None) {
+            Admission::None => {}
+            Admission::Awaited(mut pass) => pass.try_recv().into_iter().for_each(|pass| gate.release(pass)),
+            Admission::Granted(pass) => gate.release(pass),
+        }
+    }
+
     /// Queues a request, or refuses it with OVERLOADED if it would wait too long.
     pub(super) fn enqueue(&mut self, header: Header, body: Bytes) {
         let request = QueuedRequest { header, body, arrived_at: Instant::now() };
@@ -43,8 +116,11 @@ impl Reader {
     }
 
     fn refuse_as_late(&self, header: Header) {
-        self.server.figures.overloaded.fetch_add(1, Ordering::Relaxed);
-        let message = "This connection has too many requests for the node to answer in time; nothing was done";
+        self.count_overload();
+        let message = match self.connection.gate.get().is_some_and(|gate| gate.has_window()) {
+            true => "This role has too many requests to be answered in time with its shares; nothing was done",
+            false => "This connection has too many requests for the node to answer in time; nothing was done",
+        };
         let head = ResponseHead::new(self.version.unwrap_or(header.version), header.stream);
         self.connection.append(|out| write_error(out, &head, &CqlError::Overloaded(message.to_owned())));
     }
@@ -59,12 +135,24 @@ impl Reader {
     /// Starts queued requests until the queue is empty, the turn is used up, or a request is blocked.
     pub(super) async fn take_turn(&mut self) -> Result<Turn, Close> {
         let (mut turn, began) = (Turn::Done, Instant::now());
-        while let Some(QueuedRequest { header, body, arrived_at }) = self.backlog.pop() {
+        while let Some(request) = self.backlog.pop() {
+            if self.is_held_too_long(&request) {
+                self.refuse_as_late(request.header);
+                continue;
+            }
+            if !self.may_start(&request) {
+                self.backlog.put_back(request);
+                self.backlog.note_full_node();
+                turn = Turn::Held;
+                break;
+            }
+            let QueuedRequest { header, body, arrived_at } = request;
             if let Some((header, body)) = self.handle(header, body).await? {
                 self.backlog.put_back(QueuedRequest { header, body, arrived_at });
                 if self.connection.has_fair_share() {
                     self.backlog.note_full_node();
                 }
+                self.return_pass();
                 turn = Turn::Blocked;
                 break;
             }
@@ -77,6 +165,7 @@ impl Reader {
             }
         }
         if self.backlog.is_empty() {
+            self.return_pass();
             self.backlog.shrink();
             self.backlog_reservation.release();
         }
@@ -110,6 +199,10 @@ impl Reader {
             match self.take_turn().await? {
                 Turn::Done => return Ok(()),
                 Turn::Over => tokio::task::yield_now().await,
+                Turn::Held => {
+                    self.admission.wait().await;
+                    tokio::task::yield_now().await;
+                }
                 Turn::Blocked => self.connection.wait_for_room(&mut self.backoff).await,
             }
         }
@@ -127,7 +220,15 @@ impl Reader {
         let size_bytes = self.read_size_bytes;
         let may_read = self.connection.has_room_for_refusals()
             && self.backlog_reservation.try_grow_to(self.backlog.bytes() + size_bytes);
-        if matches!(turn, Turn::Over) {
+        if matches!(turn, Turn::Held) {
+            tokio::select! {
+                biased;
+                () = self.admission.wait() => {}
+                read = read_some(stream, buffer, size_bytes), if may_read => return Some(read),
+            }
+        }
+        // A connection yields after each pass. So its wait for a thread counts in the window, and the runtime looks at the other sockets.
+        if matches!(turn, Turn::Over | Turn::Held) {
             tokio::task::yield_now().await;
             return tokio::select! {
                 biased;

@@ -289,6 +289,12 @@ impl Script {
         self.run_for(1_000);
     }
 
+    /// Sends the further requests as a role whose service level has these options.
+    pub fn limit_role(&mut self, options: &'static str) {
+        self.world.limit_role(0, options);
+        self.run_for(1_000);
+    }
+
     /// Whether any node has Paxos state or outcomes of requests.
     pub fn has_companion_data(&self) -> bool {
         self.world.machines.iter().any(|machine| super::ending::companion_data(machine, |_| true).is_some())

@@ -23,6 +23,7 @@ use crate::coordinator::read::ReadRun;
 use crate::coordinator::write::WriteRun;
 use crate::coordinator::write::preparation::Ready;
 use crate::shared::traces::TraceKey;
+use crate::shared::workloads::RoleTag;
 
 /// Memory limit of writes that were answered to the client while some replicas had not acknowledged them, in bytes.
 /// Beyond it, hints are written at once for the missing replicas. A higher limit means fewer hints for replicas that
@@ -205,11 +206,24 @@ impl Shard {
                 None
             }
             InFlight::Read(read, _) => {
-                let outcome = read.on_answer_packed(now, reply_to.leg, from, answer, &mut self.latencies, orders);
+                let outcome = read.on_answer_packed(
+                    now,
+                    RoleTag::remove_from(reply_to.leg),
+                    from,
+                    answer,
+                    &mut self.latencies,
+                    orders,
+                );
                 outcome.and_then(|outcome| self.end_read(id, outcome))
             }
             InFlight::Ranges(read, _) => {
-                let outcome = read.on_answer(now, (reply_to.leg, from), answer, &mut self.latencies, orders);
+                let outcome = read.on_answer(
+                    now,
+                    (RoleTag::remove_from(reply_to.leg), from),
+                    answer,
+                    &mut self.latencies,
+                    orders,
+                );
                 outcome.and_then(|outcome| self.end_ranges(id, outcome))
             }
             InFlight::Step(gather, _) => {
@@ -221,8 +235,20 @@ impl Shard {
                 }
             }
         };
+        self.tag(id, orders);
         // Any answer may bring the next deadline forward: to ask again, or to send a repair to a spare replica.
         Answered { ended, wake_ms: self.set_timer(id, 0) }
+    }
+
+    /// Names the role of a read in its further orders.
+    #[inline]
+    fn tag(&self, id: u64, orders: &mut [Order]) {
+        if !orders.is_empty()
+            && let Some(Slot { operation: InFlight::Read(_, run) | InFlight::Ranges(_, run), .. }) =
+                self.operations.get(&id)
+        {
+            run.tag(orders);
+        }
     }
 
     /// Ends a write for its client. It stays registered while replicas that may need a hint have not answered.
@@ -236,6 +262,11 @@ impl Shard {
         let Slot { operation: InFlight::Write(mut write, run), look_at_ms } = self.operations.remove(&id)? else {
             unreachable!("only a write ends with the outcome of a write");
         };
+        if let WriteRun::Client(call, _) = &run
+            && let Some(rare) = &call.rare
+        {
+            write.extend_deadline(rare.shortened_by_ms);
+        }
         let size_bytes = write.size_bytes();
         // A replay has to wait for the other replicas, or its batch would never leave the batch log.
         let is_replay = write.is_logged() && matches!(run, WriteRun::Step(_));
@@ -333,6 +364,7 @@ impl Shard {
                     None
                 }
             };
+            self.tag(id, &mut sends);
             match over {
                 Some(over) => ended.push(over),
                 None => {

@@ -150,7 +150,7 @@ impl Proposer {
     pub fn write_if(
         &self,
         cluster: &ClusterState,
-        call: ClientCall,
+        mut call: ClientCall,
         write: Box<ConditionalWrite>,
         parameters: &Parameters,
         turn: &mut WorkBatch,
@@ -166,7 +166,7 @@ impl Proposer {
         let table = write.table().clone();
         let is_local = cluster.is_owner(table.table.id, token);
         call.count_arrival(&self.context, if is_local { Locality::Local } else { Locality::Remote });
-        let deadline_ms = call.began_us / 1_000 + self.context.live.write_timeout_ms.get();
+        let deadline_ms = call.began_us / 1_000 + call.write_timeout_ms(&self.context);
         // The rounds cannot see whether a row that they do not read has data from the future.
         let is_blind = self.context.clock.future_until().is_some() && !write.reads_all_written_rows();
         let purpose = Purpose::Write { call, write, request_id: parameters.request_id, now_s: parameters.now_s };

@@ -65,7 +65,7 @@ impl Proposer {
         )
     }
 
-    /// Starts a transaction, or lets it wait for the earlier ones of its partition. Those have earlier deadlines, so it needs no
+    /// Starts a transaction, or lets it wait for the earlier ones of its partition. Those end within the cluster's timeout, so it has no
     /// timer while it waits.
     pub(super) fn enqueue(&self, mut transaction: Box<Transaction>, turn: &mut WorkBatch) {
         let key = transaction.lock_key();

@@ -1,5 +1,6 @@
 //! Reads of clients. A read runs as one or more commands, each at the consistency level, until the page is full.
 
+mod accounting;
 pub(crate) mod newer_data;
 mod own;
 mod ranges;
@@ -204,6 +205,7 @@ impl ReadRun {
         let (command, requirement) = (Arc::new(command), self.requirement.clone());
         let mut read = ReadCoordination::start(command, plan, requirement, now, self.deadline_ms, p99_ms, orders);
         read.follow(options.map(TableOptions::speculative_retry).unwrap_or_default(), now, orders);
+        self.tag(orders);
         read
     }
 
@@ -337,6 +339,9 @@ impl Coordinator {
             // A write counts its own request.
             Purpose::Lists(..) | Purpose::Stored(_) => (live.read_timeout_ms.get(), true),
         };
+        // Only the reads that never write may take longer than the cluster's timeouts.
+        let longest_ms = if serial.is_none() && matches!(purpose, Purpose::Rows(..)) { u64::MAX } else { timeout_ms };
+        let timeout_ms = call.level_timeout_ms().map_or(timeout_ms, |level_ms| level_ms.min(longest_ms));
         let run = ReadRun {
             serial,
             rounds: None,
@@ -363,6 +368,7 @@ impl Coordinator {
         outcome: Result<PackedRead, CqlError>,
         turn: &mut WorkBatch,
     ) {
+        run.charge(&outcome);
         let fed = outcome.and_then(|result| match &mut run.purpose {
             Purpose::Rows(progress, _) => {
                 if let Some(from_start) = run.serial.as_mut().and_then(|page| page.restart_if_changed()) {

@@ -152,6 +152,7 @@ impl Coordinator {
         self.context.metrics.range_rounds.fetch_add(1, Ordering::Relaxed);
         let mut orders = Vec::new();
         let read = Box::new(RangeCoordination::start(command, plan, self.context.now(), &mut orders));
+        run.tag(&mut orders);
         if let Err(InFlight::Ranges(_, run)) = self.dispatcher.start(InFlight::Ranges(read, run), orders, turn) {
             self.finish_read(run, Err(self.dispatcher.overloaded()));
         }

@@ -72,7 +72,7 @@ impl Coordinator {
     pub(super) fn write_from(
         &self,
         cluster: &ClusterState,
-        call: ClientCall,
+        mut call: ClientCall,
         mut write: WriteOperation,
         level: ConsistencyLevel,
         now_us: u64,
@@ -84,11 +84,12 @@ impl Coordinator {
         let honours_driver = |part: &TableMutation| part.table.options.client_timestamps() == ClientTimestamps::Honour;
         let since =
             clock.of_former_time(call.driver_timestamp_us).filter(|_| write.mutations.iter().any(honours_driver));
-        let until = clock.future_until().max(call.seen_until).max(since.map(|_| clock.reachable()));
+        let seen_until = call.rare.as_ref().and_then(|rare| rare.seen_until);
+        let until = clock.future_until().max(seen_until).max(since.map(|_| clock.reachable()));
         match until.filter(|_| !write.mutations.is_empty()) {
             None => self.begin_write(cluster, call, write, level, now_us, Origin::Client(level)),
             Some(until) => {
-                let timeout_ms = self.context.live.write_timeout_ms.get();
+                let timeout_ms = call.write_timeout_ms(&self.context);
                 let liftable =
                     if call.chooses_timestamps { Liftable::None } else { Liftable::Defaults(call.driver_timestamp_us) };
                 self.write_over_future_data(
@@ -135,21 +136,21 @@ impl Coordinator {
     fn begin_write(
         &self,
         cluster: &ClusterState,
-        call: ClientCall,
+        mut call: ClientCall,
         write: WriteOperation,
         level: ConsistencyLevel,
         now_us: u64,
         origin: Origin,
     ) {
         let context = &*self.context;
-        let kind = write.kind;
+        let (kind, timeout_ms) = (write.kind, call.write_timeout_ms(context));
         let (legs, run) = match checked_legs(context, cluster, &call, write, level) {
             Ok((legs, _)) if legs.is_empty() => return call.respond(context, ClientResponse::Void),
             Ok((legs, warnings)) => (legs, WriteRun::Client(call, warnings)),
             Err(error) => return call.fail(context, error),
         };
         let now_ms = now_us / 1_000;
-        let deadline_ms = now_ms + context.live.write_timeout_ms.get();
+        let deadline_ms = now_ms + timeout_ms;
         match self.dispatcher.prepare_write(cluster, legs, origin) {
             Ok(Prepared::Ready(legs)) => {
                 self.in_turn(|turn| self.send_write(cluster, (legs, kind), run, (now_ms, deadline_ms), turn))

@@ -26,12 +26,13 @@ use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 use crate::shared::platform::{CommitTicket, Deferral, PendingRead};
 use crate::shared::reply::{refused, storage_failure};
+use crate::shared::workloads::RoleTag;
 use file_latency::FileLatency;
 
 /// Maximum number of rows that a read may scan on the thread on which it arrived. Longer reads start again on other
 /// threads: one just above the limit costs twice its work, one of 1,000 rows a quarter more. 256 rows take about 0.2
 /// ms. A lower limit makes gossip and other requests wait less, a higher one moves fewer reads. Sensible: 16 to 4,096.
-pub(super) const BRIEF_ROWS_MAX: u32 = 256;
+pub(crate) const BRIEF_ROWS_MAX: u32 = 256;
 
 /// Where the answer to a read goes, and what it has.
 #[derive(Clone, Copy)]
@@ -206,7 +207,10 @@ impl Replica {
 
     /// Carries out a deferred read of another coordinator.
     pub fn on_pending_read(&self, read: &PendingRead, deferral: Deferral) {
-        let timeout_ms = self.context.live.longest_read_ms.get();
+        let timeout_ms = match self.context.workloads.tagged_account(RoleTag::of(read.reply_to)) {
+            Some(account) => account.timeout_ms().unwrap_or(0).max(self.context.live.longest_plain_read_ms.get()),
+            None => self.context.live.longest_read_ms.get(),
+        };
         if self.context.now().us.saturating_sub(read.came_us) >= timeout_ms.saturating_mul(1_000) {
             // The coordinator has given up waiting.
             self.context.metrics.late_reads.fetch_add(1, Ordering::Relaxed);

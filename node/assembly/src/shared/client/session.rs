@@ -1,7 +1,7 @@
 //! State of a client's connection: who has logged in, and the keyspace that USE has set.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use starling_catalog::auth::{ANONYMOUS, Grants};
@@ -10,6 +10,7 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::described::Described;
 use crate::shared::cluster_state::ClusterState;
+use crate::shared::workloads::RoleAccount;
 
 /// State of a client's connection.
 #[derive(Default)]
@@ -19,6 +20,8 @@ pub struct Session {
     /// Where the client is.
     address: Option<IpAddr>,
     pub(crate) described: Mutex<Described>,
+    /// Set by [`Node::open_account`](crate::Node::open_account).
+    pub(crate) account: OnceLock<Arc<RoleAccount>>,
 }
 
 /// Whether somebody has logged in.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use starling_catalog::auth::Grants;
+use starling_catalog::schema::rate_limit::PartitionRateLimit;
 use starling_catalog::schema::{ChangeStream, Companion, Keyspace, Schema, Table, TableRole};
 use starling_cluster::movements::{RangeMovement, RangeReplicas};
 use starling_cluster::ownership::RangeHistory;
@@ -38,6 +39,7 @@ struct Layout {
     /// The tables that have materialized views.
     base_tables: BTreeMap<TableId, BaseTable>,
     paxos_tables: BTreeSet<TableId>,
+    partition_limits: BTreeMap<TableId, PartitionRateLimit>,
     ranges_changed_at: LogPosition,
     /// What roles may do, of those that have asked.
     grants: Arc<ShardedLock<BTreeMap<String, Arc<Grants>>>>,
@@ -131,6 +133,9 @@ impl Layout {
         let table_ranges = all().filter_map(of_table).collect();
         let tables = all().map(|table| (table.table.id, table.clone())).collect();
         let paxos_tables = all().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
+        let of_clients = all().filter(|table| matches!(table.role(), TableRole::User | TableRole::ViewEntries));
+        let partition_limits =
+            of_clients.filter_map(|table| Some((table.table.id, PartitionRateLimit::of(&table.options)?))).collect();
         let ranges_changed_at = ranges.values().map(|ranges| ranges.history.last_change()).max().unwrap_or_default();
         let schema_version = metadata.schema_version();
         let same_roles = previous.filter(|previous| Arc::ptr_eq(&previous.metadata.roles, &metadata.roles));
@@ -147,6 +152,7 @@ impl Layout {
             captured,
             base_tables,
             paxos_tables,
+            partition_limits,
             ranges_changed_at,
         })
     }
@@ -195,6 +201,11 @@ impl ClusterState {
             layout,
             alive,
         }))
+    }
+
+    /// The tables and views that have a `per_partition_rate_limit`.
+    pub(crate) fn partition_limits(&self) -> &BTreeMap<TableId, PartitionRateLimit> {
+        &self.layout.partition_limits
     }
 
     /// What a role may do; `None` if there is no such role.

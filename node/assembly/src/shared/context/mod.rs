@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_catalog::schema::TableRole;
-use starling_cluster::LogPosition;
+use starling_cluster::{LogPosition, Metadata};
 use starling_coordinate::Instant;
 use starling_message::{Destination, PeerMessage, ReplicaAnswer, ReplyTo, TraceMessage};
 use starling_ordering::time::Stamp;
@@ -23,7 +23,7 @@ use super::clock::NodeClock;
 use super::cluster_state::ClusterState;
 use super::config::NodeConfig;
 use super::idle_marks::IdleMarks;
-use super::live_settings::LiveSettings;
+use super::live_settings::{LiveSettings, longest_ms};
 use super::metrics::RequestMetrics;
 use super::outbox_admission::Admission;
 use super::paging_key::PagingKey;
@@ -35,6 +35,7 @@ use super::troubles::Troubles;
 use super::view_barrier::Barrier;
 use super::view_requests::ViewRequests;
 use super::watermark::RepairWatermark;
+use super::workloads::Workloads;
 
 /// State that all parts of a node share. The parts themselves are not in here: each names the others that it needs.
 pub(crate) struct Context {
@@ -63,6 +64,7 @@ pub(crate) struct Context {
     /// Counters of clients' requests.
     pub metrics: RequestMetrics,
     pub statistics: Statistics,
+    pub workloads: Workloads,
     pub traces: Traces,
     /// The settings in force. `config` has the settings of the start.
     pub live: LiveSettings,
@@ -93,6 +95,7 @@ impl Context {
             (RequestMetrics::default(), ShardedLock::new(None), AtomicU64::new(0));
         Context {
             statistics: Statistics::default(),
+            workloads: Workloads::default(),
             traces: Traces::default(),
             live: LiveSettings::new(config.settings.clone(), store.clone()),
             view_requests: ViewRequests::new(platform.clone()),
@@ -153,6 +156,7 @@ impl Context {
     /// Makes `cluster_state` the newest one.
     pub fn set_cluster_state(&self, cluster_state: Arc<ClusterState>) {
         self.live.follow(&cluster_state.metadata, self.platform.wall_us() / 1_000);
+        self.workloads.follow(&cluster_state.metadata);
         self.ranges_changed_epoch.store(cluster_state.writes_fenced_epoch(), Ordering::SeqCst);
         *self.cluster_state.write() = Some(cluster_state);
         for job in
@@ -226,6 +230,14 @@ impl Context {
     /// The time within which any write has ended, by any node's clock, in seconds.
     pub fn write_margin_s(&self) -> u64 {
         (2 * self.config.settings.max_clock_skew.ms + self.live.longest_write_ms.get()).div_ceil(1_000)
+    }
+
+    /// The longest time that a write can have taken which was in flight at `at_ms` or later, in milliseconds.
+    pub fn write_timeout_at_ms(&self, metadata: &Metadata, at_ms: i64) -> u64 {
+        /// More than the longest possible timeout.
+        const EARLIER_MS: i64 = 15 * 60_000;
+        let of_cluster_ms = longest_ms(metadata, "write_request_timeout", at_ms.saturating_sub(EARLIER_MS));
+        of_cluster_ms.max(self.config.settings.write_request_timeout.ms)
     }
 
     /// The monotonic time.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use starling_catalog::auth::service_levels::ServiceLevels;
 use starling_catalog::auth::{PermissionSet, Resource, Role, Roles, RolesDelta};
 use starling_catalog::schema::change::ChangeContext;
 use starling_catalog::schema::{Schema, SchemaDelta};
@@ -12,6 +13,8 @@ use starling_cluster::movements::{FilledRanges, RANGES_MOVE_SINCE, RangeMovement
 use starling_cluster::snapshots::{ClusterSnapshot, NewSnapshot, StoredPart};
 use starling_cluster::{Change, Departure, Entry, EntryId, Former, Joiner, LogPosition, Metadata, RolesChange};
 use starling_cql_lite::ast::Permission;
+use starling_cql_lite::ast::service_level::LevelStatement;
+use starling_cql_lite::parser::parse_level_statement;
 use starling_cql_lite::parser::parse_statement;
 use starling_format::FormatVersion;
 use starling_message::{
@@ -141,6 +144,9 @@ pub fn metadata(version: FormatVersion) -> Metadata {
         starling_cluster::ChangeRequest::setting("scrub_interval".into(), Some("7d".into()))
             .rehearse(&mut changed)
             .unwrap();
+        starling_cluster::ChangeRequest::service_levels("", |_| Ok((roles(), service_levels())))
+            .rehearse(&mut changed)
+            .unwrap();
         metadata.accepted_clocks = changed.accepted_clocks;
     }
     metadata
@@ -248,9 +254,20 @@ fn changes(version: FormatVersion) -> Vec<Change> {
         changes.push(Change::RangesReset(BTreeMap::from([("shop".to_owned(), vec![movement().range()])])));
     }
     changes.extend(metadata(version).can_accept_clocks().then_some(Change::ClocksAccepted(ACCEPTED)));
-    let roles = RolesDelta::of_setting("scrub_interval".into(), Some("7d".into()));
+    let roles = RolesDelta::of_setting("scrub_interval".into(), Some("7d".into()))
+        .with_service_levels(&ServiceLevels::default(), &service_levels());
     changes.extend((version.number() >= 8).then_some(Change::Roles(RolesChange { roles, ..RolesChange::default() })));
     changes
+}
+
+fn service_levels() -> ServiceLevels {
+    let boss = ("boss".to_owned(), Role { is_superuser: true, ..Role::default() }.into());
+    let roles = Roles { by_name: [boss].into(), ..Roles::default() };
+    let create = "CREATE SERVICE LEVEL a WITH shares = 3 AND timeout = 4ms AND max_requests_per_second = 5 AND workload_type = 'batch'";
+    [create, "ATTACH SERVICE LEVEL a TO boss"].into_iter().fold(ServiceLevels::default(), |levels, text| {
+        let Some(Ok(LevelStatement::Change(change))) = parse_level_statement(text) else { panic!("{text}") };
+        levels.after(&change, &roles, "boss").unwrap()
+    })
 }
 
 fn automatic(version: FormatVersion) -> Option<Automatic> {

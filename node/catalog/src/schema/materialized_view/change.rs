@@ -13,6 +13,7 @@ use crate::schema::create_table::{check_name, take_uuid};
 use crate::schema::error::{config, invalid, syntax, table_exists};
 use crate::schema::given_property::properties;
 use crate::schema::property::Properties;
+use crate::schema::rate_limit::{self, PartitionRateLimit};
 use crate::schema::{CLIENT_TIMESTAMPS, Keyspace, Schema, Table, TableOptions, stream, table_options};
 
 /// Why neither a view nor its base table can have `gc_grace_seconds = 0`.
@@ -147,6 +148,11 @@ fn with_properties(
         ));
     }
     warnings.extend(table_options::warnings(given, &options, false));
+    if given.contains_key(rate_limit::OPTION)
+        && PartitionRateLimit::of(&options).is_some_and(|limit| limit.writes.is_some())
+    {
+        warnings.push(format!("{} has no effect on a materialized view", rate_limit::WRITES));
+    }
     let ignored = [stream::OPTION, CLIENT_TIMESTAMPS]
         .into_iter()
         .filter(|name| given.contains_key(*name) && options.texts.contains_key(*name));

@@ -1,11 +1,13 @@
 //! Writes that need a read first: changes of lists by index or value.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use starling_catalog::schema::Table;
 use starling_cql_lite::ast::BatchKind;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_ordering::time::Stamp;
+use starling_ring::Token;
 use starling_storage::model::{ReadCommand, ReadResult};
 
 use super::batch::{BatchPlan, Merged};
@@ -13,6 +15,8 @@ use super::list_state::{ListRead, ListStates};
 use super::statement::Modification;
 use super::write::{self, WriteTimes};
 use crate::plan::operation::{TableMutation, WriteOperation};
+use crate::plan::restrictions::locate;
+use crate::plan::restrictions::restriction::PartitionRestriction;
 use crate::plan::values::{BindContext, BoundValue, Entropy, Environment};
 
 /// A modification or batch with its bound values.
@@ -24,6 +28,28 @@ pub(crate) enum BoundWrite {
     Batch(Box<BatchPlan>, Vec<BoundValue>),
     /// A BATCH message of the protocol.
     Message(BatchKind, Vec<(Arc<Modification>, Vec<BoundValue>)>),
+}
+
+impl BoundWrite {
+    fn try_for_each(
+        &self,
+        context: &BindContext,
+        mut visit: impl FnMut(&Modification, &Environment<'_>) -> Result<(), CqlError>,
+    ) -> Result<(), CqlError> {
+        let entropy = Entropy::new(context.entropy);
+        let mut visit = |modification: &Modification, values: &[BoundValue]| {
+            visit(modification, &context.environment(values, &entropy))
+        };
+        match self {
+            BoundWrite::Single(modification, values) => visit(modification, values),
+            BoundWrite::Batch(batch, values) => {
+                batch.modifications.iter().try_for_each(|modification| visit(modification, values))
+            }
+            BoundWrite::Message(_, parts) => {
+                parts.iter().try_for_each(|(modification, values)| visit(modification, values))
+            }
+        }
+    }
 }
 
 /// A write that depends on the contents of lists. The caller runs each read command, passes the result to
@@ -38,20 +64,23 @@ pub struct PendingWrite {
 impl PendingWrite {
     pub(crate) fn new(write: BoundWrite, context: &BindContext) -> Result<PendingWrite, CqlError> {
         let mut read = ListRead::new(context.now_s);
-        let entropy = Entropy::new(context.entropy);
-        let mut add = |modification: &Modification, values: &[BoundValue]| {
-            read.add(modification, &context.environment(values, &entropy))
-        };
-        match &write {
-            BoundWrite::Single(modification, values) => add(modification, values)?,
-            BoundWrite::Batch(batch, values) => {
-                batch.modifications.iter().try_for_each(|modification| add(modification, values))?;
-            }
-            BoundWrite::Message(_, parts) => {
-                parts.iter().try_for_each(|(modification, values)| add(modification, values))?;
-            }
-        }
+        write.try_for_each(context, |modification, environment| read.add(modification, environment))?;
         Ok(PendingWrite { write, context: context.clone(), read })
+    }
+
+    /// Visits each written partition once.
+    pub(crate) fn for_each_partition(&self, mut visit: impl FnMut(&Table, Token, &[u8])) {
+        let mut visited = BTreeSet::new();
+        // The keys were found valid when this write was made.
+        let _ = self.write.try_for_each(&self.context, |Modification { info, restrictions, .. }, environment| {
+            let PartitionRestriction::Keys(choices) = &restrictions.partition else { return Ok(()) };
+            for key in locate::partition_keys(info, choices, environment)? {
+                if visited.insert((info.table.table.id, key.clone())) {
+                    visit(&info.table, Token::from_key(&key), &key);
+                }
+            }
+            Ok(())
+        });
     }
 
     /// The table of the next command.

@@ -104,6 +104,7 @@ async fn run(reports: &Reports, session: Arc<Session>, input: &Input) -> Result<
     let parameters = Parameters { page_size: Some(ROWS_MAX), keyspace, ..Parameters::new(level, BoundValues::NONE) };
     let ((sender, response), node) = (oneshot::channel(), reports.node.clone());
     let ticket = ClientTicket { sink: Arc::new(Waiting(Mutex::new(Some(sender)))), request: 0 };
+    node.open_account(&session);
     // Planning a large statement takes too long for a thread of the runtime.
     tokio::task::spawn_blocking(move || {
         node.on_client_request(ticket, &session, ClientRequest::Query { text, parameters })

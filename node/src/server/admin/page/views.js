@@ -152,6 +152,17 @@ const requests = [
 ];
 
 const clients = [
+  ofAllNodes("Roles", "reports/role_stats", (nodes) => {
+    const sum = ["work_us_per_second", "requests_per_second", "errors", "refused_by_rate", "refused_by_partition", "refused_by_overload"];
+    const rows = merge(rowsOf(nodes), { by: ["role"], sum, max: ["p50_us", "p99_us", "wait_us"] });
+    const columns = [
+      ["Role", "role"], ["Service level", "service_level"], ["Shares", "shares", count], ["Work per second", "work_us_per_second", duration],
+      ["Requests per second", "requests_per_second", count], ["p50", "p50_us", duration], ["p99", "p99_us", duration], ["Wait", "wait_us", duration],
+      ["Errors", "errors", count], ["Role limit", "refused_by_rate", count], ["Partition limit", "refused_by_partition", count],
+      ["Overload", "refused_by_overload", count],
+    ];
+    return table(columns, descending(rows, (row) => row.work_us_per_second), "No role has sent a request.");
+  }, { note: "Work is estimated CPU time. Times are of the slowest node. The last three columns count refused requests since each node's start." }),
   ofAllNodes("Clients", "reports/clients", (nodes) => {
     const columns = [
       ["Client", client], ["Role", "username"], ["Driver", (row) => row.driver_name && `${row.driver_name} ${row.driver_version ?? ""}`],

@@ -3,6 +3,7 @@
 pub mod background;
 pub mod clock;
 pub mod descriptors;
+pub mod idle_time;
 pub mod logging;
 mod moved_modules;
 pub mod supervision;

@@ -1,4 +1,4 @@
-//! Certificates, logins, guardrails, and the audit log.
+//! Certificates, logins, guardrails, the limits of roles, and the audit log.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -31,6 +31,7 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, world: &World) -
         "Requests that have violated a guardrail.",
         violations.map(|(guardrail, outcome, count)| ([("guardrail", guardrail), ("outcome", outcome)], count)),
     )?;
+    write_limits(page, native)?;
     page.bounded("passwords", "Passwords that wait to be checked.", passwords.depth())?;
     let (written, lost, depth) = match &world.audit {
         Some(audit) => {
@@ -42,4 +43,25 @@ pub(super) fn write(page: &mut Page<'_>, native: &NativeServer, world: &World) -
     page.counter("audit_events", "Events in the audit log.", written)?;
     page.counter("audit_events_lost", "Events not written: too many waited.", lost)?;
     page.bounded("audit_events_waiting", "Events that wait to be written.", depth)
+}
+
+/// The metrics need no login, so they name no role.
+fn write_limits(page: &mut Page<'_>, native: &NativeServer) -> fmt::Result {
+    let workloads = native.node.workloads();
+    let refusals = [("role", &workloads.refused_by_rate), ("partition", &workloads.refused_by_partition)];
+    page.counters(
+        "rate_limit_refusals",
+        "Requests that a rate limit has refused.",
+        refusals.map(|(limit, count)| ([("limit", limit)], count.load(Ordering::Relaxed))),
+    )?;
+    page.counter(
+        "rate_limit_overflows",
+        "Times that a rate limit had no room to count a key.",
+        workloads.limiter.overflows.load(Ordering::Relaxed),
+    )?;
+    page.gauge(
+        "roles_held_to_shares",
+        "Roles that are held to their shares.",
+        native.fairness.limited_roles.load(Ordering::Relaxed) as u64,
+    )
 }

@@ -74,7 +74,11 @@ impl Totals {
     }
 }
 
-fn combine(one: &HistogramValues, other: &HistogramValues, operation: fn(u64, u64) -> u64) -> HistogramValues {
+pub(super) fn combine(
+    one: &HistogramValues,
+    other: &HistogramValues,
+    operation: fn(u64, u64) -> u64,
+) -> HistogramValues {
     let buckets = std::array::from_fn(|place| operation(one.buckets[place], other.buckets[place]));
     HistogramValues { buckets, sum_us: operation(one.sum_us, other.sum_us) }
 }

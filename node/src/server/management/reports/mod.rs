@@ -9,6 +9,7 @@ mod history;
 mod materialized_views;
 mod queues;
 mod requests;
+mod roles;
 mod storage;
 mod streams;
 mod survey;
@@ -40,6 +41,7 @@ pub struct Reports {
     pub(crate) survey: Survey,
     pub(crate) health: Health,
     history: History,
+    roles: roles::RoleRates,
 }
 
 impl Reports {
@@ -52,6 +54,7 @@ impl Reports {
             survey: Survey::default(),
             health: Health::default(),
             history: History::default(),
+            roles: roles::RoleRates::new(),
         });
         let _ = reports.world.report_source.set(Arc::<Reports>::downgrade(&reports));
         reports
@@ -80,6 +83,7 @@ impl Reports {
             "statements" => requests::statements(&self.node),
             "request_history" => self.history.rows(),
             "clients" => self.native.clients.rows(),
+            "role_stats" => with_cluster_state(&|cluster| self.roles.rows(&self.node, cluster)),
             "jobs" => self.world.jobs.rows(&self.node),
             "streams" => streams::streams(&self.node),
             "materialized_views" => materialized_views::rows(self),
@@ -103,6 +107,7 @@ impl Reports {
             sampling.history.sample(sampling.node.metrics());
             sampling.health.check(&sampling);
             sampling.native.clients.sample_rates();
+            sampling.roles.sample(&sampling.node);
             sampling
                 .node
                 .cluster_state()

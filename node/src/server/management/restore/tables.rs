@@ -187,9 +187,14 @@ impl Job {
         let (kept, new): (Vec<&str>, Vec<&str>) =
             saved.roles.by_name.keys().map(String::as_str).partition(|name| now.get(name).is_some());
         let (selection, roles) = (selection.clone(), saved.roles.clone());
-        let add = ChangeRequest::roles("restore roles", false, move |metadata| {
-            Ok(roles::add_to(metadata, &roles, &selection))
-        });
+        let levels = saved.service_levels().clone();
+        let next_roles = move |metadata: &Metadata| roles::add_to(metadata, &roles, &selection);
+        let add = match levels.is_empty() {
+            true => ChangeRequest::roles("restore roles", false, move |metadata| Ok(next_roles(metadata))),
+            false => ChangeRequest::service_levels("restore roles", move |metadata| {
+                Ok((next_roles(metadata), metadata.service_levels().with_restored(&levels, &metadata.roles)))
+            }),
+        };
         change(&self.node, add).await.map_err(|refused| format!("the roles were not restored: {}", refused.error))?;
         let mut note = format!("Created {} roles with their grants.", new.len());
         if !kept.is_empty() {

@@ -1,5 +1,6 @@
 //! The outside of a real node: clocks, links, committers and clients.
 
+mod fair_queue;
 pub mod read_pool;
 mod timers;
 
@@ -10,7 +11,9 @@ use std::time::{Duration, Instant};
 use starling_assembly::background::NodeJob;
 use starling_assembly::client::ClientEvent;
 use starling_assembly::traces::Span;
+use starling_assembly::workloads::RoleTag;
 use starling_assembly::{CEILING_KEY, CommitTicket, HashListener, Node, PendingRead, Platform};
+use starling_catalog::auth::service_levels::SHARES_MAX;
 use starling_cluster::Records;
 use starling_links::Links;
 use starling_links::wakeups;
@@ -267,15 +270,15 @@ impl Platform for World {
     }
 
     fn read_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
-        self.readers.submit(read)
+        self.readers.submit(self.shares_of(&read), read)
     }
 
     fn search_later(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
-        self.searchers.submit(read)
+        self.searchers.submit(self.shares_of(&read), read)
     }
 
     fn read_from_disk(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
-        self.disk_readers.submit(read)
+        self.disk_readers.submit(self.shares_of(&read), read)
     }
 
     fn wait_for_disk(&self, work: &mut dyn FnMut()) {
@@ -366,6 +369,12 @@ impl Platform for World {
 }
 
 impl World {
+    fn shares_of(&self, read: &PendingRead) -> u32 {
+        let tag = Some(RoleTag::of(read.reply_to)).filter(|tag| *tag != RoleTag::default());
+        tag.and_then(|tag| self.node.get()?.upgrade()?.workloads().tagged_account(tag))
+            .map_or(SHARES_MAX, |account| account.shares())
+    }
+
     fn advance(&self, to: Progress) {
         self.progress.send_if_modified(|progress| {
             let change = !matches!(progress, Progress::Fatal(_)) && *progress != to;

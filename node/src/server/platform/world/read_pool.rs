@@ -2,15 +2,18 @@
 //! for the steps of index lookups and vector searches, and one for short reads that wait for the disk. The runtime's threads handle gossip, connections and other requests, which
 //! must not wait for them.
 
-use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 use starling_assembly::PendingRead;
+use starling_assembly::workloads::RoleTag;
 use starling_message::ReplicaFailure;
 use starling_settings::available_processors;
+
+use super::fair_queue::FairQueue;
 
 /// Maximum number of queued long reads. Further ones are refused: the coordinator counts this replica as failed, asks
 /// another one, and answers READ_FAILURE if there is none. A queued read takes some hundred bytes; its result takes
@@ -37,9 +40,10 @@ struct Queue {
 
 #[derive(Default)]
 struct State {
-    waiting: VecDeque<PendingRead>,
+    /// Each read has the shares of its role.
+    waiting: FairQueue<(PendingRead, u32)>,
     /// The searches that wait for their next step. They take turns with the reads in `waiting`.
-    paused: VecDeque<PendingRead>,
+    paused: FairQueue<(PendingRead, u32)>,
     is_turn_of_paused: bool,
     is_closed: bool,
     running: usize,
@@ -72,7 +76,7 @@ pub fn default_threads() -> usize {
 }
 
 impl ReadPool {
-    /// Starts the threads, which call `on_start`, and then `read` with the queued reads, in order.
+    /// Starts the threads, which call `on_start`, and then `read` with the queued reads. The reads of one role begin in order.
     pub fn start(
         name: &str,
         threads: usize,
@@ -94,22 +98,23 @@ impl ReadPool {
     }
 
     /// Queues a read; fails if the queue is full. There is always room for the next step of a search.
-    pub fn submit(&self, read: PendingRead) -> Result<(), ReplicaFailure> {
-        self.submit_as(read.has_begun(), read)
+    pub fn submit(&self, shares: u32, read: PendingRead) -> Result<(), ReplicaFailure> {
+        self.submit_as(shares, read.has_begun(), read)
     }
 
-    fn submit_as(&self, has_begun: bool, read: PendingRead) -> Result<(), ReplicaFailure> {
+    fn submit_as(&self, shares: u32, has_begun: bool, read: PendingRead) -> Result<(), ReplicaFailure> {
         let mut state = self.queue.state.lock();
+        let role = RoleTag::of(read.reply_to);
         if has_begun && !state.is_closed {
             // No thread is woken: the caller is one of the pool's threads, and is about to take the next read.
-            state.paused.push_back(read);
+            state.paused.push(role, (read, shares));
             return Ok(());
         }
-        if state.is_closed || state.waiting.len() >= self.waiting_max {
+        if state.is_closed || !state.waiting.has_room(role, self.waiting_max) {
             state.refused += 1;
             return Err(ReplicaFailure::Overloaded);
         }
-        state.waiting.push_back(read);
+        state.waiting.push(role, (read, shares));
         drop(state);
         self.queue.wake.notify_one();
         Ok(())
@@ -150,33 +155,37 @@ impl Queue {
     fn close(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;
-        state.waiting.clear();
-        state.paused.clear();
+        state.waiting = FairQueue::default();
+        state.paused = FairQueue::default();
         drop(state);
         self.wake.notify_all();
     }
 
     fn work_off(&self, read: &impl Fn(PendingRead)) {
-        while let Some(next) = self.next() {
+        while let Some((next, shares)) = self.next() {
+            let (role, began) = (RoleTag::of(next.reply_to), Instant::now());
             // The panic hook reports a panic. The coordinator gets no answer and times out, and the thread goes on.
             let _ = catch_unwind(AssertUnwindSafe(|| read(next)));
             let mut state = self.state.lock();
+            let elapsed_ns = began.elapsed().as_nanos() as u64;
+            state.waiting.charge(role, elapsed_ns, shares);
+            state.paused.charge(role, elapsed_ns, shares);
             state.running -= 1;
             state.done += 1;
         }
     }
 
-    fn next(&self) -> Option<PendingRead> {
+    fn next(&self) -> Option<(PendingRead, u32)> {
         let mut state = self.state.lock();
         loop {
             if state.is_closed {
                 return None;
             }
             let is_paused_next =
-                state.is_turn_of_paused || state.waiting.is_empty() || state.paused.len() >= SEARCHES_MAX;
-            let paused = if is_paused_next { state.paused.pop_front() } else { None };
+                state.is_turn_of_paused || state.waiting.len() == 0 || state.paused.len() >= SEARCHES_MAX;
+            let paused = if is_paused_next { state.paused.pop() } else { None };
             state.is_turn_of_paused = paused.is_none();
-            if let Some(next) = paused.or_else(|| state.waiting.pop_front()) {
+            if let Some(next) = paused.or_else(|| state.waiting.pop()) {
                 state.running += 1;
                 return Some(next);
             }
@@ -243,32 +252,32 @@ mod tests {
             },
         )
         .expect("a thread");
-        pool.submit(read(0)).expect("room");
+        pool.submit(1, read(0)).expect("room");
         while pool.read().running == 0 {
             std::thread::yield_now();
         }
         for number in 1..=WAITING_MAX as u64 {
-            pool.submit(read(number)).expect("room");
+            pool.submit(1, read(number)).expect("room");
         }
-        assert_eq!(pool.submit(read(u64::MAX)), Err(ReplicaFailure::Overloaded));
+        assert_eq!(pool.submit(1, read(u64::MAX)), Err(ReplicaFailure::Overloaded));
         assert_eq!((pool.read().waiting, pool.read().refused), (WAITING_MAX, 1));
         drop(open);
         // The read that panics does not affect the others.
         let wanted: Vec<u64> = std::iter::once(0).chain(2..=WAITING_MAX as u64).collect();
         assert_eq!(told.iter().take(wanted.len()).collect::<Vec<u64>>(), wanted);
         pool.close();
-        assert!(pool.submit(read(0)).is_err());
+        assert!(pool.submit(1, read(0)).is_err());
     }
 
     #[test]
     fn searches_take_turns_and_only_so_many_begin() {
         let pool = ReadPool::start("searcher", 0, WAITING_MAX, || {}, |_| {}).expect("no threads");
-        (0..100).for_each(|number| pool.submit(read(number)).expect("room"));
+        (0..100).for_each(|number| pool.submit(1, read(number)).expect("room"));
         // No search ever ends.
         let steps = (0..1_000).map(|_| {
-            let next = pool.queue.next().expect("a search");
+            let (next, _) = pool.queue.next().expect("a search");
             let number = next.reply_to.operation.0;
-            pool.submit_as(true, next).map(|()| number).expect("always room")
+            pool.submit_as(1, true, next).map(|()| number).expect("always room")
         });
         let steps: Vec<u64> = steps.collect();
         assert_eq!(steps[..6], [0, 0, 1, 0, 2, 1]);
@@ -284,11 +293,11 @@ mod tests {
         let gate = Arc::new(Mutex::new(gate));
         let pool = ReadPool::start("reader", 1, WAITING_MAX, || {}, move |_| assert!(gate.lock().recv().is_err()))
             .expect("threads");
-        pool.submit(read(0)).expect("room");
+        pool.submit(1, read(0)).expect("room");
         while pool.read().running == 0 {
             std::thread::yield_now();
         }
-        pool.submit(read(1)).expect("room");
+        pool.submit(1, read(1)).expect("room");
         std::thread::scope(|scope| {
             let closing = scope.spawn(|| pool.close());
             // Queued reads are dropped.

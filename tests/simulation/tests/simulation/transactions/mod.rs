@@ -14,6 +14,7 @@ mod oracles;
 mod paxos;
 mod paxos_sweep;
 mod power;
+mod rate_limits;
 mod round_trips;
 mod schema;
 mod seeds;

@@ -1,0 +1,86 @@
+//! Checks a client's request against the rate limits of its role and of its partitions, before anything is sent to a replica.
+
+use std::sync::atomic::Ordering;
+
+use starling_catalog::schema::rate_limit::{OPTION, READS, WRITES};
+use starling_cql_lite::protocol::error::CqlError;
+use starling_query::plan::Operation;
+
+use super::processor::QueryProcessor;
+use crate::coordinator::call::ClientCall;
+use crate::shared::cluster_state::ClusterState;
+use crate::shared::workloads::{Limit, RoleAccount, work};
+
+/// The kind of the limits of roles. Each table has two further kinds.
+const OF_ROLES: u64 = 0;
+
+impl QueryProcessor {
+    /// Also charges an admitted write to its role.
+    #[inline]
+    pub(super) fn check_rates(
+        &self,
+        cluster: &ClusterState,
+        call: &mut ClientCall,
+        operation: &Operation,
+    ) -> Result<(), CqlError> {
+        if call.account.is_none() && cluster.partition_limits().is_empty() {
+            return Ok(());
+        }
+        self.check_and_charge(cluster, call, operation)
+    }
+
+    #[inline(never)]
+    fn check_and_charge(
+        &self,
+        cluster: &ClusterState,
+        call: &mut ClientCall,
+        operation: &Operation,
+    ) -> Result<(), CqlError> {
+        let is_read = match operation {
+            Operation::Read(read) if !read.is_virtual() => true,
+            Operation::Write(_) | Operation::ReadThenWrite(_) | Operation::Conditional(_) | Operation::Count(_) => {
+                false
+            }
+            // Drivers need these to connect, and operators to lift a limit.
+            Operation::Read(_) | Operation::Use(_) | Operation::Truncate { .. } | Operation::Other(_) => return Ok(()),
+        };
+        let (account, mut limits, mut tables) = (call.account.as_deref(), Vec::new(), Vec::new());
+        operation.for_each_partition(|table, _, key| {
+            let id = table.table.id;
+            if let Some(per_s) =
+                cluster.partition_limits().get(&id).and_then(|limit| if is_read { limit.reads } else { limit.writes })
+            {
+                limits.push(Limit::new(OF_ROLES + 1 + 2 * u64::from(id.0) + u64::from(is_read), key, per_s));
+                tables.push((id, per_s));
+            }
+        });
+        let of_role = account.and_then(|account| Some((account, account.requests_per_s_max()?)));
+        limits.extend(of_role.map(|(account, per_s)| Limit::new(OF_ROLES, account.name.as_bytes(), per_s)));
+        let workloads = &self.context.workloads;
+        let Err(reached) = workloads.limiter.admit(&limits, cluster.metadata.members.len(), call.began_us) else {
+            account.inspect(|account| account.charge(work::of_writes(cluster, operation)));
+            return Ok(());
+        };
+        call.rare.get_or_insert_default().is_rate_limited = true;
+        if let Some((account, per_s)) = of_role.filter(|_| reached == tables.len()) {
+            workloads.refused_by_rate.fetch_add(1, Ordering::Relaxed);
+            return Err(refusal_of_role(cluster, account, per_s));
+        }
+        workloads.refused_by_partition.fetch_add(1, Ordering::Relaxed);
+        account.inspect(|account| _ = account.refused_by_partition.fetch_add(1, Ordering::Relaxed));
+        let ((table, per_s), option) = (tables[reached], if is_read { READS } else { WRITES });
+        let table = cluster.table(table).map(|table| format!("{}.{}", table.keyspace, table.name)).unwrap_or_default();
+        Err(CqlError::Overloaded(format!(
+            "A partition of {table} has reached its {OPTION} ({option} = {per_s}); nothing was done"
+        )))
+    }
+}
+
+fn refusal_of_role(cluster: &ClusterState, account: &RoleAccount, per_s: u32) -> CqlError {
+    account.refused_by_rate.fetch_add(1, Ordering::Relaxed);
+    let effective = cluster.metadata.service_levels().effective(&cluster.metadata.roles, &account.name);
+    let (role, level) = (&account.name, effective.requests_per_s_max.map_or("", |(_, level)| level));
+    CqlError::Overloaded(format!(
+        "Role {role} has reached the limit of its service level {level} (max_requests_per_second = {per_s}); nothing was done"
+    ))
+}

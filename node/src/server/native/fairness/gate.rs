@@ -1,0 +1,168 @@
+//! Limits one role's requests in flight. Its connections take turns, and their further requests stay in their backlogs.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use starling_assembly::workloads::RoleAccount;
+use tokio::sync::oneshot;
+
+/// A request counts for this many ticks at most. So long requests, and those that wait for a dead replica, do not hold up their role.
+const COUNTED_TICKS: usize = 3;
+
+/// The right to start some requests. Each of them must be [released](Gate::release) when it ends, or if it does not start.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::server::native) struct Pass {
+    pub requests: u32,
+    /// The gate's tick in which the pass was issued.
+    pub tick: u8,
+}
+
+/// What the role's connections have asked for since the last tick.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Demand {
+    pub was_held: bool,
+    asks: u64,
+    /// The sum over those asks of the requests that were queued or in flight.
+    open_sum: u64,
+}
+
+impl Demand {
+    pub fn mean_open_requests(&self) -> f64 {
+        self.open_sum as f64 / self.asks.max(1) as f64
+    }
+}
+
+pub(in crate::server::native) struct Gate {
+    pub account: Arc<RoleAccount>,
+    has_window: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    window: Option<u32>,
+    tick: u8,
+    /// The requests in flight, by their age in ticks.
+    in_flight: [u32; COUNTED_TICKS],
+    /// At most one entry for each connection, with the length of its backlog.
+    waiting: VecDeque<(u32, oneshot::Sender<Pass>)>,
+    waiting_requests: u64,
+    demand: Demand,
+}
+
+impl Gate {
+    pub(super) fn new(account: Arc<RoleAccount>) -> Self {
+        Gate { account, has_window: AtomicBool::new(false), state: Mutex::default() }
+    }
+
+    /// Whether requests need a pass.
+    pub fn has_window(&self) -> bool {
+        self.has_window.load(Ordering::Relaxed)
+    }
+
+    /// Asks for a pass for up to `wanted` requests. The receiver gets it when the connections before it have got theirs.
+    /// A connection that `is_new` goes first, so that an operator with the same role can connect.
+    pub fn ask(&self, wanted: u32, is_new: bool) -> oneshot::Receiver<Pass> {
+        let ((sender, receiver), mut state) = (oneshot::channel(), self.state.lock());
+        let place = if is_new { 0 } else { state.waiting.len() };
+        state.waiting.insert(place, (wanted, sender));
+        state.waiting_requests += u64::from(wanted);
+        state.issue_passes();
+        state.note_demand();
+        receiver
+    }
+
+    pub fn release(&self, Pass { requests, tick }: Pass) {
+        let mut state = self.state.lock();
+        let age = usize::from(state.tick.wrapping_sub(tick));
+        if let Some(in_flight) = state.in_flight.get_mut(age) {
+            *in_flight = in_flight.saturating_sub(requests);
+            state.issue_passes();
+        }
+    }
+
+    pub(super) fn take_demand(&self) -> Demand {
+        let mut state = self.state.lock();
+        state.note_demand();
+        std::mem::take(&mut state.demand)
+    }
+
+    /// Begins the next tick with this limit of requests in flight.
+    pub(super) fn tick(&self, window: Option<u32>) {
+        let mut state = self.state.lock();
+        self.has_window.store(window.is_some(), Ordering::Relaxed);
+        (state.window, state.tick) = (window, state.tick.wrapping_add(1));
+        state.in_flight.rotate_right(1);
+        state.in_flight[0] = 0;
+        state.waiting.retain(|(_, sender)| !sender.is_closed());
+        state.waiting_requests = state.waiting.iter().map(|(wanted, _)| u64::from(*wanted)).sum();
+        state.issue_passes();
+    }
+}
+
+impl State {
+    fn note_demand(&mut self) {
+        self.demand.asks += 1;
+        self.demand.open_sum += self.waiting_requests + u64::from(self.in_flight.iter().sum::<u32>());
+        self.demand.was_held |= !self.waiting.is_empty();
+    }
+
+    /// A pass is for a quarter to a half of the window, so that requests are still sent and answered in batches.
+    fn issue_passes(&mut self) {
+        let window = self.window.unwrap_or(u32::MAX);
+        loop {
+            let room = window.saturating_sub(self.in_flight.iter().sum());
+            if self.waiting.front().is_some_and(|(wanted, _)| room < window.div_ceil(4).min(*wanted)) {
+                return;
+            }
+            let Some((wanted, sender)) = self.waiting.pop_front() else { return };
+            self.waiting_requests -= u64::from(wanted);
+            let requests = wanted.min(room).min(window.div_ceil(2));
+            self.demand.was_held |= requests < wanted;
+            if sender.send(Pass { requests, tick: self.tick }).is_ok() {
+                self.in_flight[0] += requests;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gate_with(window: u32) -> Gate {
+        let gate = Gate::new(Arc::default());
+        gate.tick(Some(window));
+        gate
+    }
+
+    #[test]
+    fn connections_share_one_window_in_the_order_of_their_asks() {
+        let gate = gate_with(8);
+        let [mut first, mut second, closed, mut fourth, mut fifth] =
+            [100, 100, 100, 100, 1].map(|wanted| gate.ask(wanted, false));
+        let pass = first.try_recv().unwrap();
+        assert_eq!((pass.requests, second.try_recv().unwrap().requests), (4, 4));
+        drop(closed);
+        assert!(fourth.try_recv().is_err() && gate.take_demand().was_held);
+        gate.release(pass);
+        assert_eq!(fourth.try_recv().unwrap().requests, 4);
+        assert!(fifth.try_recv().is_err());
+        gate.tick(None);
+        assert!(fifth.try_recv().is_ok() && !gate.has_window());
+    }
+
+    #[test]
+    fn a_request_that_hangs_stops_counting_once() {
+        let gate = gate_with(1);
+        let [mut hanging, mut second, mut third] = [1; 3].map(|wanted| gate.ask(wanted, false));
+        for _ in 0..COUNTED_TICKS {
+            assert!(second.try_recv().is_err());
+            gate.tick(Some(1));
+        }
+        gate.release(hanging.try_recv().unwrap());
+        assert!(second.try_recv().is_ok() && third.try_recv().is_err());
+    }
+}

@@ -1,0 +1,159 @@
+//! Service levels, rate limits and fairness between roles, with real logins. `benches/requests/roles.sh` measures the shares and the latency.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::{Client, admin_json, admin_text, settings_file};
+use crate::harness::{Cluster, http_get, wait_until};
+
+/// Starts a cluster with the roles `app` and `job`. Returns the client of its superuser.
+fn start(name: &str, nodes: usize, more_settings: &str) -> (Cluster, Client) {
+    let mut cluster = Cluster::with_long_timeouts(name);
+    let logins = "authenticator: PasswordAuthenticator\nauth_superuser_name: boss\nauth_superuser_password: secret\n";
+    let settings = settings_file(&cluster, &format!("{logins}{more_settings}"));
+    (0..nodes).for_each(|_| _ = cluster.add(&["--config", &settings]));
+    let boss = log_in(&cluster, "boss");
+    boss.create_shop(nodes);
+    for role in ["app", "job"] {
+        boss.run(&format!("CREATE ROLE {role} WITH LOGIN = true AND PASSWORD = 'secret'"));
+        boss.run(&format!("GRANT ALL ON KEYSPACE shop TO {role}"));
+    }
+    (cluster, boss)
+}
+
+fn log_in(cluster: &Cluster, role: &str) -> Client {
+    Client::connect(cluster.address(0), Some((role, "secret")))
+}
+
+/// The error of a statement; empty if it succeeds.
+fn error_of(client: &Client, statement: &str) -> String {
+    client
+        .runtime
+        .block_on(client.session.cql(statement, ()).run())
+        .err()
+        .map(|error| error.to_string())
+        .unwrap_or_default()
+}
+
+#[test]
+fn levels_are_inherited_listed_and_kept_over_a_restart() {
+    let (mut cluster, boss) = start("levels-listed", 1, "");
+    for statement in [
+        "CREATE SERVICE LEVEL batch WITH shares = 100 AND timeout = 10s",
+        "create service_level if not exists BATCH with shares = 7;",
+        "CREATE SERVICE LEVEL 'Quick' WITH timeout = 1500ms AND max_requests_per_second = 5",
+        "ALTER SERVICE LEVEL \"Quick\" WITH max_requests_per_second = null AND workload_type = 'interactive'",
+        "ATTACH SERVICE LEVEL batch TO job",
+        "ATTACH SERVICE_LEVEL 'Quick' TO app",
+        "GRANT app TO job",
+    ] {
+        boss.run(statement);
+    }
+    cluster.node(0).kill_and_restart();
+    let (boss, app) = (log_in(&cluster, "boss"), log_in(&cluster, "app"));
+    assert_eq!(
+        app.lines("LIST ALL SERVICE LEVELS"),
+        ["Quick | 1s500ms | interactive | 1000 | null", "batch | 10s | null | 100 | null"]
+    );
+    assert_eq!(boss.lines("LIST ALL ATTACHED SERVICE LEVELS"), ["app | Quick", "job | batch"]);
+    assert_eq!(app.lines("LIST ALL ATTACHED SERVICE LEVELS"), ["app | Quick"]);
+    assert_eq!(
+        boss.lines("LIST EFFECTIVE SERVICE LEVEL OF job")[1..3],
+        ["timeout | Quick | 1500ms", "shares | batch | 100"]
+    );
+    for (client, statement, expected) in [
+        (&app, "DETACH SERVICE LEVEL FROM app", "Only superusers"),
+        (&app, "LIST ATTACHED SERVICE LEVEL OF job", "not authorized"),
+        (&boss, "CREATE SERVICE LEVEL batch", "already exists"),
+        (&boss, "ALTER SERVICE LEVEL batch WITH shares = 0", "from 1 to 1000"),
+        (&boss, "ALTER SERVICE LEVEL batch WITH timeout = 500", "such as 500ms"),
+        (&boss, "ALTER SERVICE LEVEL batch WITH share = 5", "Unknown property 'share'"),
+        (&boss, "ATTACH SERVICE LEVEL batch TO nobody", "Role nobody doesn't exist"),
+        (&boss, "ATTACH SERVICE LEVEL batch job", "expecting"),
+        (&boss, "LIST SERVICE LEVEL quick", "Service level quick doesn't exist"),
+        (&boss, "ALTER TABLE shop.orders WITH per_partition_rate_limit = {'max_reads_per_second': 0}", "from 1 to"),
+        (&boss, "ALTER TABLE shop.orders WITH per_partition_rate_limit = {'reads': 1}", "sub-option 'reads'"),
+    ] {
+        let error = error_of(client, statement);
+        assert!(error.contains(expected), "{statement}: {error}");
+    }
+    for statement in ["DROP ROLE job", "CREATE ROLE job", "DROP SERVICE LEVEL 'Quick'", "CREATE SERVICE LEVEL 'Quick'"]
+    {
+        boss.run(statement);
+    }
+    assert_eq!(boss.lines("LIST ALL ATTACHED SERVICE LEVELS"), [""; 0]);
+}
+
+#[test]
+fn an_operator_at_a_limit_can_log_in_and_lift_it() {
+    const READ: &str = "SELECT * FROM shop.orders WHERE customer = 'a'";
+    let (cluster, boss) = start("levels-lifted", 1, "");
+    boss.run("CREATE SERVICE LEVEL tight WITH max_requests_per_second = 1 AND timeout = 1ms AND shares = 1");
+    let limit_table = "ALTER TABLE shop.orders WITH per_partition_rate_limit = ";
+    for (limit, named, lift, column) in [
+        (
+            "ATTACH SERVICE LEVEL tight TO boss",
+            "service level tight",
+            "DETACH SERVICE LEVEL FROM boss",
+            "refused_by_rate",
+        ),
+        (
+            &format!("{limit_table}{{'max_reads_per_second': 1}}"),
+            "of shop.orders",
+            &format!("{limit_table}{{}}"),
+            "refused_by_partition",
+        ),
+    ] {
+        boss.run(limit);
+        wait_until("a read is refused", || error_of(&boss, READ).contains(named));
+        let is_described = boss.lines("DESCRIBE TABLE shop.orders").concat().contains("per_partition_rate_limit");
+        assert_eq!(is_described, limit.starts_with(limit_table));
+        log_in(&cluster, "boss").run(lift);
+        (0..20).for_each(|_| drop(boss.run(READ)));
+        assert!(admin_json(&cluster, "rolestats")["rows"][0][column].as_u64() > Some(0));
+    }
+    let metrics = http_get(cluster.address(0), "/metrics").unwrap().1;
+    assert!(
+        metrics.lines().all(|line| !line.contains("outcome=\"overloaded\"") || line.ends_with(" 0")),
+        "no alert fires"
+    );
+    assert!(admin_text(&cluster, "log").contains("ATTACH SERVICE LEVEL tight to boss"));
+}
+
+#[test]
+fn limits_wait_for_the_upgrade() {
+    let (_cluster, boss) = start("levels-old", 1, "format_version_max: 7\n");
+    for statement in [
+        "CREATE SERVICE LEVEL batch",
+        "ALTER TABLE shop.orders WITH per_partition_rate_limit = {'max_reads_per_second': 1}",
+    ] {
+        assert!(error_of(&boss, statement).contains("Upgrade all nodes first"), "{statement}");
+    }
+}
+
+#[test]
+fn a_flood_is_held_back_only_while_another_role_is_active() {
+    let (cluster, boss) = start("levels-flood", 2, "");
+    let ids = Vec::from_iter((0..2_000).map(|id| id.to_string())).join(", ");
+    boss.run(&format!("UPDATE shop.orders SET note = 'n' WHERE customer = 'a' AND id IN ({ids})"));
+    let (job, app, stop) = (log_in(&cluster, "job"), log_in(&cluster, "app"), Arc::new(AtomicBool::new(false)));
+    let floods = [(); 32].map(|()| {
+        let (session, stop) = (job.session.clone(), stop.clone());
+        job.runtime.spawn(async move {
+            while !stop.load(Ordering::Relaxed) {
+                session.cql("SELECT count(*) FROM shop.orders", ()).run().await.unwrap();
+            }
+        })
+    });
+    let holds_roles =
+        || !http_get(cluster.address(0), "/metrics").unwrap().1.contains("starling_roles_held_to_shares 0");
+    wait_until("the flood waits for its share", || {
+        assert_eq!(app.lines("SELECT note FROM shop.orders WHERE customer = 'a' AND id = 7"), ["n"]);
+        let first = admin_json(&cluster, "rolestats")["rows"][0].take();
+        holds_roles() && first["role"] == "job" && first["wait_us"].as_u64() > Some(0)
+    });
+    drop((app, boss));
+    wait_until("the flood has the cluster to itself", || !holds_roles());
+    stop.store(true, Ordering::Relaxed);
+    floods.into_iter().for_each(|flood| job.runtime.block_on(flood).unwrap());
+}
