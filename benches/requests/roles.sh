@@ -32,14 +32,17 @@ service() {
 }
 
 report() { # NAME ROLE...
-    python3 - "$folder" "$nodes nodes, $1" "${@:2}" <<'PYTHON'
+    python3 - "$folder" "$run_s" "$nodes nodes, $1" "${@:2}" <<'PYTHON'
 import json, sys
-folder, name, *roles = sys.argv[1:]
+folder, run_s, name, *roles = sys.argv[1:]
 parts = []
 for role in roles:
     run = json.load(open(f"{folder}/{role}.json"))
     latency = next(iter(run["latency_us"].values()))
-    parts.append(f'{role} {run["throughput_per_s"]:.0f}/s, p50 {latency["p50"] / 1000:.1f} ms, p99 {latency["p99"] / 1000:.1f} ms, '
+    # In its last second, a load may run alone.
+    seconds = [sample for sample in run["samples"] if sample["end_s"] < int(run_s) - 0.5]
+    per_s = sum(kind["count"] for second in seconds for kind in second["latency_us"].values()) / sum(second["length_s"] for second in seconds)
+    parts.append(f'{role} {per_s:.0f}/s, p50 {latency["p50"] / 1000:.1f} ms, p99 {latency["p99"] / 1000:.1f} ms, '
                  f'{sum(run["failures"].values())} failed')
 print(f"{name}: " + "; ".join(parts))
 PYTHON

@@ -90,7 +90,7 @@ impl Backlog {
         }
     }
 
-    /// Records that the next request is blocked by the node's or the role's limit of in-flight requests.
+    /// Records that the next request is blocked by the node's limit of in-flight requests.
     pub fn note_full_node(&mut self) {
         self.is_node_full = true;
     }

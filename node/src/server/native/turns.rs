@@ -142,7 +142,6 @@ impl Reader {
             }
             if !self.may_start(&request) {
                 self.backlog.put_back(request);
-                self.backlog.note_full_node();
                 turn = Turn::Held;
                 break;
             }

@@ -9,21 +9,21 @@ use starling_storage::committer;
 use crate::shared::cluster_state::ClusterState;
 
 /// Any request, and each byte that a client sends or receives.
-pub(super) const REQUEST_NS: u64 = 4_000;
+pub(super) const REQUEST_NS: u64 = 8_000;
 pub const CLIENT_BYTE_NS: u64 = 1;
 /// Each byte of a statement that is not prepared.
 pub(crate) const PARSED_BYTE_NS: u64 = 50;
 /// A read of one replica, and each of its rows and tombstones.
-const READ_NS: u64 = 5_000;
-const READ_ROW_NS: u64 = 400;
+const READ_NS: u64 = 8_000;
+const READ_ROW_NS: u64 = 700;
 /// The coordinator's part of each row of a long read.
 const LONG_READ_ROW_NS: u64 = 100;
 /// A write of a partition to one replica, and each byte that its mutation takes in memory.
-const WRITE_NS: u64 = 6_000;
+const WRITE_NS: u64 = 20_000;
 const WRITE_BYTE_NS: u64 = 4;
 /// The further cost of each replica for a counter or a list, and for a round of Paxos.
-const READ_AND_WRITE_NS: u64 = 15_000;
-pub(crate) const PAXOS_NS: u64 = 50_000;
+const READ_AND_WRITE_NS: u64 = 25_000;
+pub(crate) const PAXOS_NS: u64 = 100_000;
 
 /// The work of one command of a read. Up to `short_rows_max` rows, the replicas have not measured it.
 pub(crate) fn of_read(replicas: u32, rows: u64, short_rows_max: u32) -> u64 {

@@ -11,6 +11,9 @@ use tokio::sync::oneshot;
 /// A request counts for this many ticks at most. So long requests, and those that wait for a dead replica, do not hold up their role.
 const COUNTED_TICKS: usize = 3;
 
+/// The smallest window still lets so many requests start in a tick.
+const STARTS_MIN: f64 = 0.1;
+
 /// The right to start some requests. Each of them must be [released](Gate::release) when it ends, or if it does not start.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::server::native) struct Pass {
@@ -43,6 +46,10 @@ pub(in crate::server::native) struct Gate {
 #[derive(Default)]
 struct State {
     window: Option<u32>,
+    /// The number of requests that may still start in this tick, if the window is less than one request.
+    starts: Option<f64>,
+    /// The fraction of a request that the last window has left for the next tick.
+    remainder: f64,
     tick: u8,
     /// The requests in flight, by their age in ticks.
     in_flight: [u32; COUNTED_TICKS],
@@ -89,11 +96,16 @@ impl Gate {
         std::mem::take(&mut state.demand)
     }
 
-    /// Begins the next tick with this limit of requests in flight.
-    pub(super) fn tick(&self, window: Option<u32>) {
+    /// Begins the next tick with this limit of requests in flight. `latency_ticks` is the mean duration of a request.
+    pub(super) fn tick(&self, window: Option<f64>, latency_ticks: f64) {
         let mut state = self.state.lock();
         self.has_window.store(window.is_some(), Ordering::Relaxed);
-        (state.window, state.tick) = (window, state.tick.wrapping_add(1));
+        let starts =
+            window.filter(|window| *window < 1.0).map(|window| (window / latency_ticks.max(1e-6)).max(STARTS_MIN));
+        state.starts = starts.map(|starts| starts + state.starts.unwrap_or(0.0).min(1.0));
+        let window = window.map(|window| window.max(1.0) + state.remainder);
+        state.remainder = window.map_or(0.0, f64::fract);
+        (state.window, state.tick) = (window.map(|window| window as u32), state.tick.wrapping_add(1));
         state.in_flight.rotate_right(1);
         state.in_flight[0] = 0;
         state.waiting.retain(|(_, sender)| !sender.is_closed());
@@ -112,7 +124,7 @@ impl State {
     /// A pass is for a quarter to a half of the window, so that requests are still sent and answered in batches.
     fn issue_passes(&mut self) {
         let window = self.window.unwrap_or(u32::MAX);
-        loop {
+        while self.starts.is_none_or(|starts| starts >= 1.0) {
             let room = window.saturating_sub(self.in_flight.iter().sum());
             if self.waiting.front().is_some_and(|(wanted, _)| room < window.div_ceil(4).min(*wanted)) {
                 return;
@@ -123,6 +135,7 @@ impl State {
             self.demand.was_held |= requests < wanted;
             if sender.send(Pass { requests, tick: self.tick }).is_ok() {
                 self.in_flight[0] += requests;
+                self.starts = self.starts.map(|starts| starts - 1.0);
             }
         }
     }
@@ -134,7 +147,7 @@ mod tests {
 
     fn gate_with(window: u32) -> Gate {
         let gate = Gate::new(Arc::default());
-        gate.tick(Some(window));
+        gate.tick(Some(window.into()), 1.0);
         gate
     }
 
@@ -150,7 +163,7 @@ mod tests {
         gate.release(pass);
         assert_eq!(fourth.try_recv().unwrap().requests, 4);
         assert!(fifth.try_recv().is_err());
-        gate.tick(None);
+        gate.tick(None, 1.0);
         assert!(fifth.try_recv().is_ok() && !gate.has_window());
     }
 
@@ -160,9 +173,22 @@ mod tests {
         let [mut hanging, mut second, mut third] = [1; 3].map(|wanted| gate.ask(wanted, false));
         for _ in 0..COUNTED_TICKS {
             assert!(second.try_recv().is_err());
-            gate.tick(Some(1));
+            gate.tick(Some(1.0), 1.0);
         }
         gate.release(hanging.try_recv().unwrap());
         assert!(second.try_recv().is_ok() && third.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_part_of_a_window_is_a_part_of_the_time() {
+        let (gate, mut started) = (gate_with(1), 0);
+        for _ in 0..100 {
+            gate.tick(Some(0.25), 0.1);
+            while let Ok(pass) = gate.ask(5, false).try_recv() {
+                started += pass.requests;
+                gate.release(pass);
+            }
+        }
+        assert_eq!(started, 250);
     }
 }

@@ -39,10 +39,6 @@ const DISTANT_S: f64 = 0.005;
 /// A report has this many roles at most: those with the most work.
 const REPORTED_ROLES_MAX: usize = 64;
 
-fn tune(name: &str, default: f64) -> f64 {
-    std::env::var(format!("TUNE_{name}")).map_or(default, |text| text.parse().unwrap_or(default))
-}
-
 #[derive(Default)]
 pub(in crate::server) struct Fairness {
     /// The gates of the roles that have connections.
@@ -57,7 +53,7 @@ impl Fairness {
         let gate = gates.entry(account.name.clone()).or_insert_with(new);
         if !Arc::ptr_eq(&gate.account, &account) {
             // The old gate is that of a dropped role with the same name.
-            std::mem::replace(gate, new()).tick(None);
+            std::mem::replace(gate, new()).tick(None, 0.0);
         }
         gate.clone()
     }
@@ -122,26 +118,9 @@ impl Controller {
             true => windows::adapt(self.shares.values_mut().collect(), is_saturated, self.cores),
             false => self.shares.values_mut().for_each(|share| share.window = None),
         }
-        if tune("LOG", 0.0) > 0.0 {
-            tracing::info!(
-                "TUNE {} {:?}",
-                is_saturated,
-                self.shares
-                    .iter()
-                    .map(|(n, s)| format!(
-                        "{n} {:.2} {:.0}/s b{} h{} f{:.0} {:?}",
-                        s.cores,
-                        s.requests_per_s,
-                        u8::from(s.is_busy),
-                        u8::from(s.was_held),
-                        s.in_flight,
-                        s.window
-                    ))
-                    .collect::<Vec<_>>()
-            );
-        }
         server.fairness.gates.lock().retain(|role, gate| {
-            gate.tick(self.shares.get(role).and_then(|share| share.window));
+            let latency_s = self.usage.get(role).map_or(0.0, Usage::latency_s);
+            gate.tick(self.shares.get(role).and_then(|share| share.window), latency_s / elapsed_s);
             Arc::strong_count(gate) > 1
         });
         server
@@ -212,9 +191,14 @@ impl Controller {
 }
 
 impl Usage {
+    fn latency_s(&self) -> f64 {
+        let [_, requests_per_s, duration_us] = self.rates;
+        duration_us / 1e6 / requests_per_s.max(1e-9)
+    }
+
     fn distant_requests(&mut self, is_calm: bool) -> f64 {
-        let [work_ns, requests_per_s, duration_us] = self.rates;
-        let [work_s, latency_s] = [work_ns / 1e9, duration_us / 1e6].map(|sum| sum / requests_per_s.max(1e-9));
+        let [work_ns, requests_per_s, _] = self.rates;
+        let (work_s, latency_s) = (work_ns / 1e9 / requests_per_s.max(1e-9), self.latency_s());
         if is_calm || latency_s < self.calm_latency_s {
             self.calm_latency_s += CALM_WEIGHT * (latency_s - self.calm_latency_s);
         }

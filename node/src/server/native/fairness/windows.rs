@@ -15,8 +15,6 @@ const GAIN: f64 = 0.25;
 const BALANCE_MAX: f64 = 3.0;
 /// The room for distant requests. With more than 1, a window cannot hold a role back until its latency has risen by that factor.
 const DISTANT_ROOM: f64 = 1.15;
-/// A window cannot be less than one request, so the other windows grow instead, by up to this factor.
-const BOOST_MAX: f64 = 8.0;
 
 /// A role's use of the whole datacenter, and its window on this node.
 #[derive(Clone, Default)]
@@ -31,7 +29,8 @@ pub(super) struct Share {
     pub in_flight: f64,
     /// How many of those would be in flight on an idle cluster too, because they wait for another datacenter or for a slow disk.
     pub distant_requests: f64,
-    pub window: Option<u32>,
+    /// With less than one request, the role has a request in flight for that part of the time.
+    pub window: Option<f64>,
     /// At least 1. It grows while the window leaves capacity unused.
     scale: f64,
     /// The logarithm of the role's weight among the busy roles. It changes until their work follows their shares.
@@ -45,14 +44,14 @@ impl Share {
 
     /// The window of the only busy role on a saturated node.
     fn base_window(&self, node_cores: f64) -> f64 {
-        node_cores * (super::tune("WORK", WORK_PER_CORE_S) * self.requests_per_s / self.cores.max(1e-9)).max(1.0)
+        node_cores * (WORK_PER_CORE_S * self.requests_per_s / self.cores.max(1e-9)).max(1.0)
     }
 
     fn set_window(&mut self, requests: f64) {
         // When a rival leaves, the scale that made up for a small weight must not multiply the window.
-        let excess = self.window.map_or(1.0, |before| requests / (2.0 * f64::from(before))).clamp(1.0, self.scale);
+        let excess = self.window.map_or(1.0, |before| requests / (2.0 * before)).clamp(1.0, self.scale);
         self.scale /= excess;
-        self.window = Some((requests / excess + DISTANT_ROOM * self.distant_requests).round().max(1.0) as u32);
+        self.window = Some(requests / excess + DISTANT_ROOM * self.distant_requests);
     }
 
     /// The number of open requests from which the role would use more capacity.
@@ -106,8 +105,7 @@ fn divide(rivals: &mut [&mut Share], node_cores: f64) {
     }
     let weights: f64 = rivals.iter().map(|role| role.balance.exp()).sum();
     let window = |role: &Share| role.base_window(node_cores) * role.scale * role.balance.exp() / weights;
-    let boost = rivals.iter().map(|role| window(role).recip()).fold(1.0, f64::max).min(BOOST_MAX);
-    rivals.iter_mut().for_each(|role| role.set_window(window(role) * boost));
+    rivals.iter_mut().for_each(|role| role.set_window(window(role)));
 }
 
 #[cfg(test)]
@@ -134,7 +132,7 @@ mod tests {
             (clients.map(|client| Share { shares: client.shares, ..Share::default() }), [0.0; N], 0.0);
         for tick in 0..240 {
             for (role, client) in roles.iter_mut().zip(clients) {
-                role.in_flight = role.window.map_or(client.open, |window| client.open.min(window.into()));
+                role.in_flight = role.window.map_or(client.open, |window| client.open.min(window));
             }
             let rate =
                 |role: &Share, client: Client, queue_s: f64| role.in_flight / (client.work_s + client.wait_s + queue_s);
@@ -190,6 +188,6 @@ mod tests {
             ..Share::default()
         };
         (0..100).for_each(|_| adapt(vec![&mut role], true, CORES));
-        assert!(role.window > Some(900));
+        assert!(role.window > Some(900.0));
     }
 }
