@@ -1,10 +1,11 @@
 //! Service levels, rate limits and fairness between roles, with real logins. `benches/requests/roles.sh` measures the shares and the latency.
 
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Client, admin_json, admin_text, settings_file};
-use crate::harness::{Cluster, http_get, wait_until};
+use crate::harness::{Cluster, http_get, program, wait_until};
 
 /// Starts a cluster with the roles `app` and `job`. Returns the client of its superuser.
 fn start(name: &str, nodes: usize, more_settings: &str) -> (Cluster, Client) {
@@ -156,4 +157,32 @@ fn a_flood_is_held_back_only_while_another_role_is_active() {
     wait_until("the flood has the cluster to itself", || !holds_roles());
     stop.store(true, Ordering::Relaxed);
     floods.into_iter().for_each(|flood| job.runtime.block_on(flood).unwrap());
+}
+
+/// Runs the binary with the words of a line, and returns what it has printed.
+fn run_tool(cluster: &Cluster, line: &str) -> String {
+    let passwords = ["STARLING_PASSWORD", "STARLING_FROM_PASSWORD"].map(|name| (name, "secret"));
+    let output =
+        Command::new(program()).args(line.split(' ')).envs(passwords).current_dir(cluster.folder()).output().unwrap();
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{line}: {printed}");
+    printed
+}
+
+#[test]
+fn an_export_slows_down_at_limits_and_a_migration_names_them() {
+    let (cluster, boss) = start("levels-tools", 1, "guardrails_enforced: true\npage_size_fail_threshold: 1000\n");
+    let (target, _) = start("levels-tools-target", 1, "");
+    boss.run("ALTER TABLE shop.orders WITH cdc = {'enabled': true, 'shards': 1} AND per_partition_rate_limit = {'max_reads_per_second': 100}");
+    boss.run("CREATE SERVICE LEVEL slow WITH max_requests_per_second = 120");
+    boss.run("ATTACH SERVICE LEVEL slow TO job");
+    let (ids, address) = (Vec::from_iter((0..400).map(|id| id.to_string())).join(", "), cluster.address(0));
+    boss.run(&format!("UPDATE shop.orders SET note = 'exported' WHERE customer = 'a' AND id IN ({ids})"));
+    run_tool(&cluster, &format!("stream shop.orders {address} -u job --until now --to events.json"));
+    assert_eq!(std::fs::read_to_string(cluster.folder().join("events.json")).unwrap().matches("exported").count(), 400);
+    let plan = run_tool(
+        &cluster,
+        &format!("migrate --from {address} --to {} --from-username boss -u boss --dry-run", target.address(0)),
+    );
+    assert!(plan.contains("the service level slow of role job") && plan.contains("per_partition_rate_limit"), "{plan}");
 }

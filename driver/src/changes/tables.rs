@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -11,6 +12,10 @@ use crate::{
     Column, ColumnKind, ConsistencyLevel, DriverError, PreparedStatement, QueryOptions, QueryResult, Row, Session,
     Value,
 };
+
+/// A read that a rate limit refuses is repeated for about half a minute. Its pause grows to ten times this time.
+const LIMITED_PAUSE: Duration = Duration::from_millis(50);
+const LIMITED_ATTEMPTS_MAX: u32 = 64;
 
 /// The columns of `NAME_changes` that are not the table's. A column of the table with such a name gets an underscore there.
 const RESERVED: [&str; 19] = [
@@ -167,7 +172,8 @@ impl Tables {
 
     /// Reads a row.
     pub async fn row(&self, key: &[Bytes]) -> Result<QueryResult, DriverError> {
-        self.rows(&self.row, &blobs(key), quorum()).await
+        // The default page size could exceed a guardrail.
+        self.rows(&self.row, &blobs(key), quorum().page_size(2)).await
     }
 
     /// Reads a page of the partition of a key.
@@ -182,10 +188,17 @@ impl Tables {
         values: &[Value],
         mut options: QueryOptions,
     ) -> Result<QueryResult, DriverError> {
+        let mut pauses = (0..LIMITED_ATTEMPTS_MAX).map(|attempt| LIMITED_PAUSE * (attempt + 1).min(10));
         loop {
             let page = match self.session.execute(statement, values, &options).await {
                 // A TRUNCATE has made the paging state invalid. The rows that the table has now are all new.
                 Err(DriverError::Server(crate::CqlError::Protocol(_))) if options.paging_state.take().is_some() => {
+                    continue;
+                }
+                // A failure would discard all reads of this batch, and the next batch would exceed the rate limit again.
+                Err(DriverError::Server(crate::CqlError::Overloaded(message))) if message.contains("_per_second") => {
+                    let Some(pause) = pauses.next() else { return Err(crate::CqlError::Overloaded(message).into()) };
+                    tokio::time::sleep(pause).await;
                     continue;
                 }
                 page => page?,

@@ -12,8 +12,9 @@ const CREATIONS: [&str; 6] = [
     "CREATE CUSTOM INDEX ",
     "CREATE MATERIALIZED VIEW ",
 ];
-/// Options of Cassandra 6, of Cassandra 3 and of ScyllaDB that have no meaning in Starling.
-const FOREIGN_OPTIONS: [&str; 9] = [
+/// Options of Cassandra 6, of Cassandra 3 and of ScyllaDB that have no meaning in Starling, and the rate limit, which would throttle the copy.
+const FOREIGN_OPTIONS: [&str; 10] = [
+    "per_partition_rate_limit",
     "auto_repair",
     "fast_path",
     "transactional_migration_from",

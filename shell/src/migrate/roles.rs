@@ -71,6 +71,12 @@ async fn read_roles(source: &Session, plan: &mut Plan) -> Result<(), DriverError
             )),
         }
     }
+    // Cassandra has no service levels, and refuses the statement.
+    let levels: Vec<(String, String)> = match source.cql("LIST ALL ATTACHED SERVICE LEVELS", ()).all().await {
+        Err(DriverError::Server(CqlError::Syntax(_) | CqlError::Invalid(_) | CqlError::Unauthorized(_))) => Vec::new(),
+        levels => levels?,
+    };
+    plan.left_out.extend(levels.iter().map(|(role, level)| format!("the service level {level} of role {role}")));
     let identities = sets_by_role(source, "SELECT role, {identity} FROM system_auth.identity_to_role").await?;
     plan.left_out
         .extend(identities.keys().map(|role| format!("the certificate identities of {role}: use ADD IDENTITY")));

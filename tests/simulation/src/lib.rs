@@ -14,6 +14,7 @@ mod cluster_settings;
 mod convergence;
 pub mod cost;
 mod ddl;
+mod event;
 mod far_clocks;
 mod faults;
 mod features;

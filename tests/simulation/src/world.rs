@@ -5,10 +5,6 @@ use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use starling_assembly::PendingRead;
-use starling_assembly::client::{ClientRequest, ClientResponse};
-use starling_cluster::LogPosition;
-use starling_format::FormatVersion;
 use starling_planted::{plant, shrink_limits};
 use starling_ring::HostId;
 
@@ -16,6 +12,7 @@ use crate::availability::Health;
 use crate::clients::Client;
 use crate::cost::Ledger;
 use crate::ddl::SideSchema;
+pub(crate) use crate::event::Event;
 use crate::features::Feature;
 use crate::focus::Focus;
 use crate::indexes::Indexes;
@@ -24,7 +21,6 @@ use crate::joiners::JoinTrigger;
 use crate::machine::Machine;
 use crate::model_clients::give_models;
 use crate::moved_ranges::MovedRanges;
-use crate::nemesis::Fault;
 use crate::network::Network;
 use crate::oracle::Oracle;
 use crate::panics;
@@ -48,131 +44,6 @@ pub(crate) const CLIENT_TIMEOUT_US: u64 = 15_000_000;
 const HEALING_US: u64 = 180_000_000;
 /// Time within which the cluster must form and the tables be created, in microseconds.
 const SETUP_US: u64 = 60_000_000;
-
-pub(crate) enum Event {
-    Deliver {
-        from: usize,
-        to: usize,
-        format: FormatVersion,
-        bytes: Arc<[u8]>,
-        is_fatal: bool,
-    },
-    ClusterTick {
-        node: usize,
-        life: u32,
-    },
-    ShardTime {
-        node: usize,
-        life: u32,
-        shard: usize,
-    },
-    CommitWrite {
-        node: usize,
-        life: u32,
-    },
-    CommitAcknowledge {
-        node: usize,
-        life: u32,
-    },
-    ReadTurn {
-        node: usize,
-        life: u32,
-        read: Box<PendingRead>,
-    },
-    Purge {
-        node: usize,
-        life: u32,
-    },
-    Start {
-        node: usize,
-    },
-    Restart {
-        node: usize,
-        life: u32,
-    },
-    SpaceAgain {
-        node: usize,
-    },
-    DiskFast {
-        node: usize,
-    },
-    CheckLevel {
-        key: i32,
-        timestamp: i64,
-        began_at: LogPosition,
-    },
-    ClientStep {
-        client: usize,
-    },
-    ClientArrives {
-        client: usize,
-        request: u64,
-        life: u32,
-        body: Box<ClientRequest>,
-    },
-    ClientAnswered {
-        client: usize,
-        request: u64,
-        stamp: u64,
-        response: Box<ClientResponse>,
-    },
-    ClientTimesOut {
-        client: usize,
-        request: u64,
-        is_lost: bool,
-    },
-    CompareReplicas,
-    Nemesis,
-    WatchHealth,
-    Fault(Fault),
-    CorrectClock {
-        node: usize,
-        restarts: bool,
-    },
-    AcceptClocks(Option<crate::far_clocks::Command>),
-    ChangeSetting {
-        node: usize,
-        number: usize,
-    },
-    /// An operator attaches a service level with these options to a role.
-    LimitRole {
-        node: usize,
-        options: &'static str,
-    },
-    Operator,
-    Upgrade {
-        node: usize,
-    },
-    CrashJoiner {
-        node: usize,
-    },
-    Snapshot {
-        node: Option<usize>,
-    },
-    PollSnapshot {
-        number: usize,
-    },
-    CarryOut {
-        node: usize,
-    },
-}
-
-impl Event {
-    /// The node whose pause delays this event.
-    fn node(&self) -> Option<usize> {
-        match self {
-            Event::Deliver { to: node, .. }
-            | Event::ClusterTick { node, .. }
-            | Event::ShardTime { node, .. }
-            | Event::CommitWrite { node, .. }
-            | Event::CommitAcknowledge { node, .. }
-            | Event::ChangeSetting { node, .. }
-            | Event::Purge { node, .. }
-            | Event::ReadTurn { node, .. } => Some(*node),
-            _ => None,
-        }
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use starling_catalog::schema::TableRole;
 use starling_catalog::schema::rate_limit::{OPTION, READS, WRITES};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::Operation;
@@ -45,7 +46,10 @@ impl QueryProcessor {
             Operation::Read(_) | Operation::Use(_) | Operation::Truncate { .. } | Operation::Other(_) => return Ok(()),
         };
         let (account, mut limits, mut tables) = (call.account.as_deref(), Vec::new(), Vec::new());
+        // A consumer of a stream must be able to keep its lease while its reads are limited.
+        let mut is_of_cursors = None;
         operation.for_each_partition(|table, _, key| {
+            *is_of_cursors.get_or_insert(true) &= table.role() == TableRole::Cursors;
             let id = table.table.id;
             if let Some(per_s) =
                 cluster.partition_limits().get(&id).and_then(|limit| if is_read { limit.reads } else { limit.writes })
@@ -54,7 +58,9 @@ impl QueryProcessor {
                 tables.push((id, per_s));
             }
         });
-        let of_role = account.and_then(|account| Some((account, account.requests_per_s_max()?)));
+        let of_role = account
+            .filter(|_| is_of_cursors != Some(true))
+            .and_then(|account| Some((account, account.requests_per_s_max()?)));
         limits.extend(of_role.map(|(account, per_s)| Limit::new(OF_ROLES, account.name.as_bytes(), per_s)));
         let workloads = &self.context.workloads;
         let Err(reached) = workloads.limiter.admit(&limits, cluster.metadata.members.len(), call.began_us) else {

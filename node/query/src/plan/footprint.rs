@@ -1,5 +1,6 @@
 //! Measures the properties of a request that guardrails restrict, before the request is executed.
 
+use starling_catalog::schema::TableRole;
 use starling_cql_lite::collection::{all_elements, tuple_fields};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -46,7 +47,7 @@ impl Footprint {
         environment: &Environment<'_>,
         page_size: Option<u32>,
     ) -> Result<(), CqlError> {
-        if plan.info.captured.is_some() {
+        if plan.info.captured.is_some() || plan.info.table.role() == TableRole::Cursors {
             // The driver's consumer writes these statements, so its user could not change them.
             return Ok(());
         }

@@ -27,7 +27,7 @@ fn numbers(script: &mut Script, select: &str) -> Vec<i64> {
 }
 
 fn with_table(limits: &str) -> Script {
-    let mut script = Script::new(Layout::of(3));
+    let mut script = Script::new(Layout { has_hints: true, ..Layout::of(3) });
     let create = format!(
         "CREATE TABLE sim.a (k int, c int, l list<int>, PRIMARY KEY (k, c)) WITH per_partition_rate_limit = {{{limits}}}"
     );

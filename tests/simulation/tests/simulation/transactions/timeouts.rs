@@ -55,7 +55,7 @@ fn a_service_level_shortens_all_requests_and_lengthens_reads() {
 
 #[test]
 fn a_short_timeout_of_a_level_causes_no_hints() {
-    let mut script = Script::new(Layout::of(3));
+    let mut script = Script::new(Layout { has_hints: true, ..Layout::of(3) });
     assert!(script.ask(0, cql("CREATE TABLE sim.a (k int PRIMARY KEY)")).is_success());
     script.limit_role("timeout = 20ms");
     script.intercept(|_| Treatment::Delay(50_000));
