@@ -210,3 +210,33 @@ fn a_restore_of_many_checkpoints_keeps_few_downloads_and_follows_a_new_replicati
     assert!(ended.success && ended.stdout.contains("1 table, 200 partitions"), "{}{}", ended.stdout, ended.stderr);
     assert_eq!(keys(first, "ks.t").len(), 200);
 }
+
+#[test]
+fn an_unfinished_restore_keeps_tombstones_and_its_coordinator() {
+    const RESERVE: &str = "STARLING_MIN_FREE_SPACE_PER_DRIVE";
+    let mut cluster = Cluster::new("restore-unfinished");
+    add_nodes(&mut cluster, 1, &[("STARLING_MAX_CLOCK_SKEW", "500ms")]);
+    let (address, location) = (cluster.address(0), cluster.folder().join("location"));
+    create(address, "ks", 1);
+    run(address, ["ALTER TABLE ks.t WITH gc_grace_seconds = 0"]);
+    insert(address, "ks.t", 0..100);
+    admin_ok(address, &["snapshot", "--name", "nightly", "--to", text(&location)]);
+    let backup = location.join("nightly");
+    let restore = ["restore", text(&backup), "--into", "copy"];
+    cluster.node(0).set_environment(RESERVE, "900000GiB");
+    cluster.node(0).kill_and_restart();
+    wait_until("the disk is low", || metric(address, "starling_disk_low") == 1.0);
+    assert!(admin_refused(address, &restore).contains("0 of 1 tables"));
+    cluster.node(0).remove_environment(RESERVE);
+    cluster.node(0).kill_and_restart();
+    assert!(admin_refused(address, &["decommission"]).contains("the restore of copy.t is unfinished"));
+
+    run(address, ["DELETE FROM copy.t WHERE k = 7", "DELETE FROM ks.t WHERE k = 7"]);
+    wait_until("the other table has lost its tombstone", || {
+        admin_ok(address, &["compact"]);
+        run(address, ["INSERT INTO ks.t (k) VALUES (7) USING TIMESTAMP 1"]);
+        keys(address, "ks.t").len() == 100
+    });
+    admin_ok(address, &restore);
+    assert_eq!(keys(address, "copy.t").len(), 99);
+}

@@ -269,6 +269,9 @@ fn a_join_waits_on_a_full_disk_and_ends_once_the_volume_has_grown() {
         wait_until("the joiner reports its disk", || {
             cluster.nodes()[1].log_tail().contains("cannot store streamed data")
         });
+        wait_until("nothing is streamed in vain", || {
+            admin_ok(cluster.address(1), &["jobs"]).contains("streaming waits for free disk space")
+        });
         volume.resize(2 * VOLUME_BYTES);
         spliced::check_copy(&mut cluster, &expected);
         assert!(spliced::spliced_bytes(joiner) > 0.0);

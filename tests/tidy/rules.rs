@@ -281,6 +281,7 @@ pub const FLOORS: &[Floors] = &[
             "shared/view_requests",
             "shared/view_barrier",
             "shared/troubles",
+            "shared/unfinished_restores",
             "shared/paging_key",
             "shared/traces",
             "shared/context",

@@ -12,9 +12,10 @@ const CREATIONS: [&str; 6] = [
     "CREATE CUSTOM INDEX ",
     "CREATE MATERIALIZED VIEW ",
 ];
+pub(super) const RATE_LIMIT: &str = "per_partition_rate_limit";
 /// Options of Cassandra 6, of Cassandra 3 and of ScyllaDB that have no meaning in Starling, and the rate limit, which would throttle the copy.
 const FOREIGN_OPTIONS: [&str; 10] = [
-    "per_partition_rate_limit",
+    RATE_LIMIT,
     "auto_repair",
     "fast_path",
     "transactional_migration_from",

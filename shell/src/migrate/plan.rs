@@ -126,6 +126,13 @@ impl Plan {
             };
             match found {
                 Ok(object) => {
+                    let (limits, foreign): (Vec<_>, Vec<_>) =
+                        foreign.into_iter().partition(|name| *name == described::RATE_LIMIT);
+                    self.left_out.extend(
+                        limits
+                            .iter()
+                            .map(|limit| format!("the {limit} of {full_name}, which would slow down the copy")),
+                    );
                     self.foreign_options.extend(foreign);
                     needs.extend(matches!(object.id.0, Kind::Keyspace | Kind::Type).then(|| object.id.clone()));
                     self.objects.push(object);

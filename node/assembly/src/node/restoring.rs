@@ -23,6 +23,20 @@ impl Node {
         self.epoch_log.cluster.lock().snapshot_leases_ms().contains_key(name)
     }
 
+    /// Names the restores that this node has not finished, each with its start in seconds since 1970. Their tables keep their tombstones.
+    #[doc(hidden)]
+    pub fn set_unfinished_restores(&self, restores: Vec<(uuid::Uuid, u64)>) {
+        *self.context.restores.0.lock() = restores;
+    }
+
+    /// A table whose restore only this node can finish.
+    #[doc(hidden)]
+    pub fn unfinished_table(&self) -> Option<String> {
+        let cluster = self.cluster_state()?;
+        let table = cluster.user_tables().find(|table| self.context.restores.began_s(table).is_some())?;
+        Some(format!("{}.{}", table.keyspace, table.name))
+    }
+
     /// Merges a slice of the checkpoints into this replica. `goes_on` may pause or end the work.
     #[doc(hidden)]
     pub fn restore_slice(

@@ -21,6 +21,7 @@ mod span;
 pub mod statistics;
 pub mod traces;
 pub(crate) mod troubles;
+pub(crate) mod unfinished_restores;
 mod view_barrier;
 pub(crate) mod view_requests;
 pub(crate) mod watermark;

@@ -35,6 +35,7 @@ use crate::server::machine::process::{clock, time_slices};
 use crate::server::machine::security::first_superuser;
 use crate::server::management::jobs;
 use crate::server::management::reports::Reports;
+use crate::server::management::restore::announce_unfinished;
 use crate::server::management::snapshots::schedule;
 use crate::server::native::NativeServer;
 use crate::server::native::drain::drain;
@@ -116,6 +117,7 @@ pub(in crate::server) async fn start(configuration: Configuration) -> Result<Run
         stored.clock_ceiling,
     );
     node.configure(configuration);
+    announce_unfinished(&node, &world.store).unwrap_or_else(|error| tracing::error!("{error}"));
     node.configuration().guardrails().enforcement_warning().inspect(|warning| tracing::warn!("{warning}"));
     let node = Arc::new(node);
     world.attach(&node);

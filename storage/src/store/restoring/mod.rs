@@ -131,6 +131,9 @@ impl Store {
         }
         let restored = loader.restored;
         if restored.bytes > 0 {
+            self.engine()
+                .row_files()
+                .map_or(Ok(()), |files| files.check_fits((restored.bytes - reported_bytes) as usize))?;
             let (staged, hash) = loader.finish()?;
             report(Activity::Merging(restored.bytes))?;
             self.ingest_restored(job, staged, was_empty.then_some(hash), || report(Activity::Waiting))?;

@@ -11,6 +11,7 @@ use starling_storage::model::{TableId, TableRef};
 use uuid::Uuid;
 
 use super::user_types::{add_types, with_types_of};
+use crate::shared::unfinished_restores::table_uuid;
 
 /// The names that an operator has given to a restore. Without any, it restores all tables under their own names.
 #[derive(Clone, Debug, Default)]
@@ -190,10 +191,6 @@ impl Selection {
 /// Whether [`Selection::add_to`] has created this table with this `uuid`.
 pub fn is_created_by(table: &Table, uuid: Uuid) -> bool {
     table.uuid == table_uuid(uuid, table.table.id)
-}
-
-fn table_uuid(uuid: Uuid, id: TableId) -> Uuid {
-    Uuid::from_u128(uuid.as_u128() ^ u128::from(id.0))
 }
 
 /// Refuses a keyspace for which the cluster cannot place a quorum of replicas, because every write of the restore would

@@ -159,6 +159,7 @@ impl WatermarkGossip {
             });
             let unfinished_s = [proposals_s, batches_s, outbox_s].into_iter().flatten().min();
             let at_s = self.holds.entry(id).or_default().limit(in_sync_s, unfinished_s, now_s.unsigned_abs());
+            let at_s = context.restores.began_s(table).map_or(at_s, |began_s| at_s.min(began_s));
             times.extend(ids.into_iter().map(|id| (id, at_s)));
         }
         times

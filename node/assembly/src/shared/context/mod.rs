@@ -32,6 +32,7 @@ use super::snapshot_cut::SnapshotCut;
 use super::statistics::Statistics;
 use super::traces::{TracedNode, Traces};
 use super::troubles::Troubles;
+use super::unfinished_restores::UnfinishedRestores;
 use super::view_barrier::Barrier;
 use super::view_requests::ViewRequests;
 use super::watermark::RepairWatermark;
@@ -60,6 +61,7 @@ pub(crate) struct Context {
     pub view_requests: ViewRequests,
     pub view_barrier: Barrier,
     pub troubles: Troubles,
+    pub restores: UnfinishedRestores,
     pub paging_key: PagingKey,
     /// Counters of clients' requests.
     pub metrics: RequestMetrics,
@@ -101,6 +103,7 @@ impl Context {
             view_requests: ViewRequests::new(platform.clone()),
             view_barrier: Barrier::default(),
             troubles: Troubles::default(),
+            restores: UnfinishedRestores::default(),
             idle_marks: IdleMarks::new(&store),
             paging_key: PagingKey::new(&store, &*platform),
             local,

@@ -169,8 +169,8 @@ impl Job {
             progress.checkpoints = backup.checkpoints();
             progress.missing = backup.missing().iter().map(ToString::to_string).collect();
         });
-        let (store, saved) = (self.world.store.clone(), record.clone());
-        on_thread(move || saved.save(&store)).await??;
+        let (node, store, saved) = (self.node.clone(), self.world.store.clone(), record.clone());
+        on_thread(move || saved.save(&store).and_then(|()| super::announce_unfinished(&node, &store))).await??;
         let written = self.write(Verified { backup, stores, crew, survey, rewind }, &selection, record).await;
         written.map_err(|error| format!("{error}. Run the same command again to resume the restore"))
     }
@@ -194,11 +194,14 @@ impl Job {
         let snapshot =
             backup.id().map_or_else(|| format!("{} {}", saved.cluster_id, saved.position), ToString::to_string);
         let (store, request) = (self.world.store.clone(), self.request.key());
+        let began_s = self.node.clock().now_us().unsigned_abs() / 1_000_000;
         let is_same =
             |one: &Unfinished| one.request == request && one.snapshot == snapshot && one.has_tables_in(&now.schema);
         match on_thread(move || Unfinished::all(&store)).await??.into_iter().rfind(is_same) {
             Some(record) => Ok((record, true)),
-            None => Ok((Unfinished { request, snapshot, uuid: Uuid::new_v4(), ..Unfinished::default() }, false)),
+            None => {
+                Ok((Unfinished { request, snapshot, uuid: Uuid::new_v4(), began_s, ..Unfinished::default() }, false))
+            }
         }
     }
 

@@ -48,6 +48,7 @@ pub use lease::{LEASE_MS, LEASE_PATH};
 pub use parallel::{TASK_PATH, Workers};
 use progress::Tracker;
 use resume::Unfinished;
+pub use resume::announce_unfinished;
 pub use until::Until;
 
 /// Maximum time for which the request to restore a directory waits until the tables are created.

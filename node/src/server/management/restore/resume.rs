@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use starling_assembly::Node;
 use starling_assembly::restore::is_created_by;
 use starling_catalog::schema::{Schema, Table};
 use starling_ring::{HostId, Token};
@@ -28,6 +29,9 @@ pub(super) struct Unfinished {
     pub snapshot: String,
     /// The UUIDs of the tables that this restore creates are derived from it.
     pub uuid: Uuid,
+    /// The start of the first attempt, in seconds since 1970.
+    #[serde(default)]
+    pub began_s: u64,
     /// By the id of the created table.
     pub tables: BTreeMap<u32, TableProgress>,
     /// The damage that surveys have found, by the checkpoint's fingerprint. A resumed survey does not read the restored ranges again.
@@ -80,6 +84,14 @@ impl TableProgress {
         self.is_done = position.is_none();
         self.position = position.map(|at| (at.token, at.key.to_vec(), at.clustering.as_ref().map(|key| key.to_vec())));
     }
+}
+
+/// Tells the node of the recorded restores. Call this at the start, and when a restore is recorded or forgotten.
+pub fn announce_unfinished(node: &Node, store: &Store) -> Result<(), String> {
+    node.set_unfinished_restores(
+        Unfinished::all(store)?.iter().map(|restore| (restore.uuid, restore.began_s)).collect(),
+    );
+    Ok(())
 }
 
 impl Unfinished {

@@ -51,8 +51,8 @@ impl Job {
             self.add_roles(selection, &saved).await?;
         }
         // The builds go on without this restore. Resuming it now would replay changes into a table that is in use.
-        let (store, finished) = (self.world.store.clone(), record.clone());
-        on_thread(move || finished.forget(&store)).await??;
+        let (node, store, finished) = (self.node.clone(), self.world.store.clone(), record.clone());
+        on_thread(move || finished.forget(&store).and_then(|()| super::announce_unfinished(&node, &store))).await??;
         let built = Vec::from_iter(
             tables
                 .iter()

@@ -51,6 +51,8 @@ pub(crate) struct RangeReceiver {
     postponed: BTreeMap<(TableRef, HostId), u64>,
     /// Monotonic time before which no request is sent, in microseconds.
     paused_until_us: u64,
+    /// Set after data could not be stored, for as long as the disk is full.
+    awaits_space: bool,
     /// Monotonic time at which the blocked repairs are published again, in microseconds.
     publish_at_us: u64,
     /// The entry of the epoch log that the transfers were planned for.
@@ -246,6 +248,12 @@ impl RangeReceiver {
 
     /// Requests as many blocks as may be in flight. Returns whether it has requested any.
     pub(super) fn request_more(&mut self, tick: &Tick) -> bool {
+        self.awaits_space &= !tick.context.platform.takes_writes();
+        if self.awaits_space && self.transfers.values().any(|transfer| !transfer.is_done()) {
+            self.paused_until_us = tick.context.now().us + RETRY_US;
+            tick.note_error("streaming waits for free disk space".to_owned());
+            return false;
+        }
         let (before, block_bytes) = (self.requests.by_number.len(), tick.context.config.stream_part_bytes);
         let blocks_per_s =
             tick.context.live.with(|settings| settings.anti_entropy_throttle.bytes) as usize / block_bytes.max(1);
@@ -276,7 +284,7 @@ impl RangeReceiver {
     fn restart(&mut self, tick: &Tick, error: &StoreError) {
         let is_dropped = self.transfers.keys().any(|range| tick.is_gone(range.table));
         let RangeReceiver { planned_for, alive, totals, .. } = std::mem::take(self);
-        *self = RangeReceiver { planned_for, alive, totals, ..RangeReceiver::default() };
+        *self = RangeReceiver { planned_for, alive, totals, awaits_space: !is_dropped, ..RangeReceiver::default() };
         self.paused_until_us = tick.context.now().us + if is_dropped { FIRST_RETRY_US } else { RETRY_US };
         if !is_dropped {
             let error = format!("cannot store streamed data, and will stream it again: {error}");
