@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use starling_driver::{DriverError, Session};
 
-use super::described::{self, UserTypes};
+use super::described::{self, RATE_LIMIT, UserTypes};
 use super::layout::{Layout, TableName};
 use super::objects::{self, Id, Kind, Object};
 use super::{Clusters, MigrateCommand, copy, counted, masks, obstacles, printable};
@@ -126,14 +126,10 @@ impl Plan {
             };
             match found {
                 Ok(object) => {
-                    let (limits, foreign): (Vec<_>, Vec<_>) =
-                        foreign.into_iter().partition(|name| *name == described::RATE_LIMIT);
-                    self.left_out.extend(
-                        limits
-                            .iter()
-                            .map(|limit| format!("the {limit} of {full_name}, which would slow down the copy")),
-                    );
-                    self.foreign_options.extend(foreign);
+                    if foreign.contains(&RATE_LIMIT) {
+                        self.left_out.push(format!("the {RATE_LIMIT} of {full_name}, which would slow down the copy"));
+                    }
+                    self.foreign_options.extend(foreign.into_iter().filter(|name| *name != RATE_LIMIT));
                     needs.extend(matches!(object.id.0, Kind::Keyspace | Kind::Type).then(|| object.id.clone()));
                     self.objects.push(object);
                 }

@@ -32,7 +32,11 @@ impl OldFiles {
         let sorted = db.live_files().map_err(|error| engine_error(&error))?.into_iter().map(|file| file.name);
         for name in sorted.chain(db.blob_family().into_iter().flat_map(Family::blob_files).map(|file| file.name())) {
             let path = folder.join(name.trim_start_matches('/'));
-            let key = key_of(&path).map_err(|error| io_error(&path, &error))?;
+            let key = match key_of(&path) {
+                // A compaction has replaced the file since the store was opened.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+                key => key.map_err(|error| io_error(&path, &error))?,
+            };
             if let Some(key) = key.filter(|key| !keys.has(*key)) {
                 return Err(missing_key(&path, key));
             }
