@@ -9,7 +9,6 @@ set -euo pipefail
 starling=${1:?usage: benches/requests/roles.sh STARLING}
 network=127.0.88
 declare folder
-declare -A pids
 # shellcheck source=/dev/null
 source "$(dirname "$0")/../nodes.sh"
 export STARLING_AUTHENTICATOR=PasswordAuthenticator STARLING_AUTH_SUPERUSER_PASSWORD=measured-roles
