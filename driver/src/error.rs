@@ -109,6 +109,12 @@ impl DriverError {
             _ => None,
         }
     }
+
+    /// Whether a guardrail has refused the request because of its page size.
+    #[doc(hidden)]
+    pub fn refuses_page_size(&self) -> bool {
+        matches!(self.server(), Some(CqlError::Invalid(message)) if message.starts_with("Guardrail page_size violated"))
+    }
 }
 
 /// The nodes that were tried, each with the reason of its failure.

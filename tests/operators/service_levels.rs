@@ -186,3 +186,51 @@ fn an_export_slows_down_at_limits_and_a_migration_names_them() {
     );
     assert!(plan.contains("the service level slow of role job") && plan.contains("per_partition_rate_limit"), "{plan}");
 }
+
+#[test]
+fn scripts_and_initial_scans_keep_to_the_largest_allowed_page() {
+    let (cluster, boss) = start("levels-pages", 1, "guardrails_enforced: true\npage_size_fail_threshold: 30\n");
+    boss.run("ALTER TABLE shop.orders WITH cdc = {'enabled': true, 'shards': 1}");
+    let (ids, address) = (Vec::from_iter((0..100).map(|id| id.to_string())).join(", "), cluster.address(0));
+    boss.run(&format!("UPDATE shop.orders SET note = 'paged' WHERE customer = 'a' AND id IN ({ids})"));
+    std::fs::write(cluster.folder().join("all.cql"), "SELECT note FROM shop.orders;").unwrap();
+    assert_eq!(run_tool(&cluster, &format!("shell {address} -u job -f all.cql")).matches("paged").count(), 100);
+    run_tool(&cluster, &format!("stream shop.orders {address} -u job --initial-scan --until now --to events.json"));
+    assert!(std::fs::read_to_string(cluster.folder().join("events.json")).unwrap().matches("paged").count() >= 100);
+}
+
+#[test]
+fn the_pages_of_one_query_do_not_use_up_the_limits_of_all_its_partitions() {
+    let (_cluster, boss) = start("levels-in", 1, "");
+    let customers = Vec::from_iter((0..60).map(|number| format!("'c{number}'"))).join(", ");
+    boss.run(&format!("UPDATE shop.orders SET note = 'n' WHERE customer IN ({customers}) AND id = 1"));
+    boss.run("ALTER TABLE shop.orders WITH per_partition_rate_limit = {'max_reads_per_second': 4}");
+    let select = format!("SELECT id FROM shop.orders WHERE customer IN ({customers})");
+    let result = boss.runtime.block_on(boss.session.cql(&select, ()).page_size(1).all::<(i32,)>());
+    assert_eq!(result.unwrap().len(), 60);
+}
+
+#[test]
+fn the_held_requests_of_a_flood_leave_room_for_another_roles_large_write() {
+    let (cluster, _boss) = start("levels-room", 1, "");
+    let (app, stop) = (log_in(&cluster, "app"), Arc::new(AtomicBool::new(false)));
+    let write = |id: usize, bytes: usize| {
+        format!("UPDATE shop.orders SET note = '{}' WHERE customer = 'c{id}' AND id = 1", "n".repeat(bytes))
+    };
+    let jobs = [(); 32].map(|()| log_in(&cluster, "job"));
+    for (job, id) in jobs.iter().flat_map(|job| (0..150).map(move |id| (job, id))) {
+        let (session, stop, statement) = (job.session.clone(), stop.clone(), write(id, 8_000));
+        job.runtime.spawn(async move {
+            while !stop.load(Ordering::Relaxed) {
+                // The flood's own requests may be refused.
+                let _ = session.cql(&statement, ()).run().await;
+            }
+        });
+    }
+    wait_until("the flood waits for its share", || {
+        app.run(&write(0, 1));
+        admin_json(&cluster, "rolestats")["rows"][0]["wait_us"].as_u64() > Some(100_000)
+    });
+    app.run(&write(0, 2 << 20));
+    stop.store(true, Ordering::Relaxed);
+}

@@ -191,6 +191,10 @@ impl Tables {
         let mut pauses = (0..LIMITED_ATTEMPTS_MAX).map(|attempt| LIMITED_PAUSE * (attempt + 1).min(10));
         loop {
             let page = match self.session.execute(statement, values, &options).await {
+                Err(error) if error.refuses_page_size() && options.page_size > Some(1) => {
+                    options.page_size = options.page_size.map(|rows| rows / 2);
+                    continue;
+                }
                 // A TRUNCATE has made the paging state invalid. The rows that the table has now are all new.
                 Err(DriverError::Server(crate::CqlError::Protocol(_))) if options.paging_state.take().is_some() => {
                     continue;

@@ -50,6 +50,8 @@ pub(crate) struct Shell {
     pub consistency: ConsistencyLevel,
     serial_consistency: Option<ConsistencyLevel>,
     page_rows: Option<u32>,
+    /// It falls when a guardrail refuses the size of a page.
+    page_rows_max: u32,
     expand: bool,
     is_tracing: bool,
     shows_elapsed: bool,
@@ -74,6 +76,7 @@ impl Shell {
             consistency: ConsistencyLevel::One,
             serial_consistency: None,
             page_rows: Some(PAGE_ROWS),
+            page_rows_max: u32::MAX,
             expand: false,
             is_tracing: false,
             shows_elapsed: settings.is_interactive,

@@ -52,9 +52,14 @@ impl Shell {
 
     /// Fetches one page, and prints the server's warnings.
     pub(super) async fn fetch(&mut self, statement: &str, options: &QueryOptions) -> Result<QueryResult, Failure> {
-        let page = match self.session.query(statement, options).await {
-            Ok(page) => page,
-            Err(error) => return Err(self.explain(error, statement).await),
+        let mut options = options.clone();
+        let page = loop {
+            options.page_size = options.page_size.map(|rows| rows.min(self.page_rows_max));
+            match (self.session.query(statement, &options).await, options.page_size) {
+                (Ok(page), _) => break page,
+                (Err(error), Some(rows @ 2..)) if error.refuses_page_size() => self.page_rows_max = rows / 2,
+                (Err(error), _) => return Err(self.explain(error, statement).await),
+            }
         };
         for warning in page.warnings() {
             eprintln!("{}", self.wrapped(&format!("Warning: {warning}")));

@@ -19,9 +19,15 @@ const NO_FILTER: &[u8] = &[0; 6];
 /// RocksDB's name for its own codecs, and the compression types that the file may have.
 const COMPRESSION: &[u8] = b"BuiltinV2;04078081;";
 
-/// A filter that the source may not send again, with its offset in the source's file.
+/// A filter that the source may not send again.
 #[derive(Clone, Default)]
-pub struct LastFilter(u64, Vec<u8>);
+pub struct LastFilter {
+    /// Its offset in the source's file.
+    offset: u64,
+    /// The prefix of the keys on the source and here. One filter can span several time windows, but the bits are renamed for only one window.
+    prefixes: [Prefix; 2],
+    bits: Vec<u8>,
+}
 
 struct Blocks<W> {
     output: W,
@@ -103,16 +109,20 @@ impl<W: Write> Splicer<W> {
             self.index.push(partition);
         }
         for filter in &extent.filters {
-            if self.filters.last().is_some_and(|(_, known)| known.0 == filter.offset) {
+            if self.filters.last().is_some_and(|(_, known)| known.offset == filter.offset) {
                 continue;
             }
+            let (offset, prefixes) = (filter.offset, [extent.prefix, self.prefix]);
             let bits = match filter.bits {
-                [] if self.earlier_filter.0 == filter.offset => std::mem::take(&mut self.earlier_filter).1,
+                [] if (self.earlier_filter.offset, self.earlier_filter.prefixes) == (offset, prefixes) => {
+                    std::mem::take(&mut self.earlier_filter).bits
+                }
                 [] => NO_FILTER.to_vec(),
                 bits if extent.prefix == self.prefix || bits.ends_with(RENAMED_FILTER) => bits.to_vec(),
                 bits => [bits, &extent.prefix, RENAMED_FILTER].concat(),
             };
-            self.filters.push((filter.last.map(|last| [&self.prefix, last].concat()), LastFilter(filter.offset, bits)));
+            let last = filter.last.map(|last| [&self.prefix, last].concat());
+            self.filters.push((last, LastFilter { offset, prefixes, bits }));
         }
         self.counts.iter_mut().zip(extent.counts).for_each(|(sum, count)| *sum = sum.saturating_add(count));
         self.data_blocks += extent.blocks.len() as u64;
@@ -125,7 +135,7 @@ impl<W: Write> Splicer<W> {
         let (data_bytes, partitions) = (blocks.length, index.len() as u64);
         let last_filter = filters.last().map(|(_, filter)| filter.clone()).unwrap_or_default();
         let prefix_end = u64::from_be_bytes(self.prefix).saturating_add(1).to_be_bytes();
-        let filters = filters.into_iter().map(|(last, LastFilter(_, bits))| {
+        let filters = filters.into_iter().map(|(last, LastFilter { bits, .. })| {
             (last.unwrap_or_else(|| prefix_end.to_vec()), [&bits[..], &[UNCOMPRESSED]].concat())
         });
         let filter = blocks.add_indexed(filters)?;
@@ -165,5 +175,38 @@ impl<W: Write> Splicer<W> {
         blocks.buffer.extend(layout::footer(blocks.salt, metaindex));
         blocks.output.write_all(&blocks.buffer)?;
         blocks.output.flush().map(|()| last_filter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::extent::Filter;
+
+    /// Splices an extent of the source's window `from` into the window `to`.
+    fn splice([from, to]: [u8; 2], bits: &[u8], earlier: LastFilter) -> LastFilter {
+        let extent = Extent {
+            file: 1,
+            prefix: [from; 8],
+            counts: [0; 3],
+            prefix_extractor: &[],
+            dictionary: &[],
+            filters: vec![Filter { offset: 500, last: None, bits }],
+            blocks: Vec::new(),
+        };
+        let mut splicer = Splicer::new(std::io::sink(), [to; 8], &extent, earlier);
+        splicer.add(&extent).unwrap();
+        splicer.finish().unwrap()
+    }
+
+    #[test]
+    fn a_filter_that_is_not_sent_again_is_reused_only_in_its_own_window() {
+        for windows in [[1, 1], [1, 5]] {
+            let first = splice(windows, b"bits", LastFilter::default());
+            assert_eq!(splice(windows, b"", first.clone()).bits, first.bits);
+            for next in [[2, 6], [2, windows[1]], [1, 6]] {
+                assert_eq!(splice(next, b"", first.clone()).bits, NO_FILTER, "{windows:?}, then {next:?}");
+            }
+        }
     }
 }

@@ -23,9 +23,9 @@ impl Node {
         self.epoch_log.cluster.lock().snapshot_leases_ms().contains_key(name)
     }
 
-    /// Names the restores that this node has not finished, each with its start in seconds since 1970. Their tables keep their tombstones.
+    /// Names the restores that this node has not finished. Their unfilled tables keep their tombstones.
     #[doc(hidden)]
-    pub fn set_unfinished_restores(&self, restores: Vec<(uuid::Uuid, u64)>) {
+    pub fn set_unfinished_restores(&self, restores: Vec<crate::restore::UnfinishedRestore>) {
         *self.context.restores.0.lock() = restores;
     }
 

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use starling_catalog::schema::Table;
-use starling_storage::model::TableId;
+use starling_storage::model::{TableId, TableRef};
 use uuid::Uuid;
 
 /// The UUID of a table that a restore creates.
@@ -10,17 +10,24 @@ pub(crate) fn table_uuid(restore: Uuid, id: TableId) -> Uuid {
     Uuid::from_u128(restore.as_u128() ^ u128::from(id.0))
 }
 
-/// Each restore has the time of its start, in seconds since 1970.
+/// A restore that may still add rows to the tables that it has created.
+#[doc(hidden)]
+pub struct UnfinishedRestore {
+    pub uuid: Uuid,
+    /// Its start, in seconds since 1970.
+    pub began_s: u64,
+    /// The tables that get no more rows.
+    pub filled: Vec<TableRef>,
+}
+
 #[derive(Default)]
-pub(crate) struct UnfinishedRestores(pub Mutex<Vec<(Uuid, u64)>>);
+pub(crate) struct UnfinishedRestores(pub Mutex<Vec<UnfinishedRestore>>);
 
 impl UnfinishedRestores {
     /// The start of the restore that may still add rows to a table. Later tombstones must stay, because they may cover those rows.
     pub fn began_s(&self, table: &Table) -> Option<u64> {
-        self.0
-            .lock()
-            .iter()
-            .find(|(restore, _)| table.uuid == table_uuid(*restore, table.table.id))
-            .map(|(_, at_s)| *at_s)
+        let restores = self.0.lock();
+        let restore = restores.iter().find(|restore| table.uuid == table_uuid(restore.uuid, table.table.id))?;
+        (!restore.filled.contains(&table.table)).then_some(restore.began_s)
     }
 }

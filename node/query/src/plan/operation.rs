@@ -60,7 +60,8 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Calls `visit` with the table, the token and the key of each partition that the operation names.
+    /// Calls `visit` with the table, the token and the key of each partition that the operation names. A later page of a read names only
+    /// the partition at which it continues.
     pub fn for_each_partition(&self, mut visit: impl FnMut(&Table, Token, &[u8])) {
         let mut visit_target = |table: &Table, target: &ReadTarget| {
             if let ReadTarget::Partition { token, key } = target {
@@ -68,7 +69,10 @@ impl Operation {
             }
         };
         match self {
-            Operation::Read(read) => read.targets.iter().for_each(|target| visit_target(read.table(), target)),
+            Operation::Read(read) => {
+                let (first, count) = read.resume.as_ref().map_or((0, usize::MAX), |state| (state.target as usize, 1));
+                read.targets.iter().skip(first).take(count).for_each(|target| visit_target(read.table(), target));
+            }
             Operation::Conditional(write) => visit_target(write.table(), &write.read_command(0).target),
             Operation::ReadThenWrite(pending) => pending.for_each_partition(visit),
             Operation::Write(write) | Operation::Count(write) => {

@@ -217,7 +217,11 @@ impl Reader {
         buffer: &mut BytesMut,
     ) -> Option<std::io::Result<usize>> {
         let size_bytes = self.read_size_bytes;
-        let may_read = self.connection.has_room_for_refusals()
+        // The held requests of one role must leave room for the large requests of other roles.
+        let is_held_back = self.connection.gate.get().is_some_and(|gate| gate.has_window())
+            && self.server.budget.receiving_bytes() > self.server.budget.receiving_limit_bytes() / 4;
+        let may_read = !is_held_back
+            && self.connection.has_room_for_refusals()
             && self.backlog_reservation.try_grow_to(self.backlog.bytes() + size_bytes);
         if matches!(turn, Turn::Held) {
             tokio::select! {

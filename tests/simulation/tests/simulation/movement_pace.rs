@@ -76,3 +76,20 @@ fn raised_replication_factor_takes_effect_as_soon_as_the_new_replicas_are_comple
         expect_prompt_end(&mut script);
     }
 }
+
+#[test]
+fn the_rate_of_a_stalled_copy_falls() {
+    let mut script = Script::new(Layout::of(NODES));
+    script
+        .intercept(|message| if message.step == Step::Repair { Treatment::Delay(50_000) } else { Treatment::Deliver });
+    let joiner = script.add_node();
+    let elapsed_us = |script: &Script| {
+        let transfers = script.node(joiner).map(|node| node.anti_entropy.transfers()).unwrap_or_default();
+        transfers.iter().filter(|table| table.bytes > 0 && table.done < 1.0).map(|table| table.elapsed_us).max()
+    };
+    script.run_until("a part has arrived", |script| elapsed_us(script).is_some());
+    script.intercept(|message| if message.step == Step::Repair { Treatment::Drop } else { Treatment::Deliver });
+    let until_us = script.now_us() + 3_000_000;
+    script.run_until("three seconds have passed", |script| script.now_us() > until_us);
+    assert!(elapsed_us(&script) > Some(2_500_000), "{:?}", elapsed_us(&script));
+}

@@ -14,6 +14,8 @@ mod undo;
 mod unpublished;
 mod user_types;
 
+#[doc(hidden)]
+pub use crate::shared::unfinished_restores::UnfinishedRestore;
 pub use change_log::{ChangeLog, LogReader, read_merged};
 pub use merge::{TableReader, full_scan};
 pub use point_in_time::{History, PointInTime, latest_write};

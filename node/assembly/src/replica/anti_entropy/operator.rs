@@ -47,10 +47,8 @@ impl AntiEntropy {
 
     /// The tables whose ranges are being streamed to this node, because it is becoming a replica of them.
     pub fn transfers(&self) -> Vec<TableTransfer> {
-        self.shared
-            .context
-            .cluster_state()
-            .map_or_else(Vec::new, |cluster| self.shared.transfer_progress.transfers(&cluster))
+        let (context, progress) = (&self.shared.context, &self.shared.transfer_progress);
+        context.cluster_state().map_or_else(Vec::new, |cluster| progress.transfers(&cluster, context.now().us))
     }
 
     /// Postpones the repair of a table while a restore fills it.

@@ -172,6 +172,11 @@ impl Job {
         let (node, store, saved) = (self.node.clone(), self.world.store.clone(), record.clone());
         on_thread(move || saved.save(&store).and_then(|()| super::announce_unfinished(&node, &store))).await??;
         let written = self.write(Verified { backup, stores, crew, survey, rewind }, &selection, record).await;
+        if written.is_err() {
+            let (node, store) = (self.node.clone(), self.world.store.clone());
+            let announced = on_thread(move || super::announce_unfinished(&node, &store)).await.flatten();
+            announced.unwrap_or_else(|error| tracing::error!("{error}"));
+        }
         written.map_err(|error| format!("{error}. Run the same command again to resume the restore"))
     }
 
@@ -197,12 +202,12 @@ impl Job {
         let began_s = self.node.clock().now_us().unsigned_abs() / 1_000_000;
         let is_same =
             |one: &Unfinished| one.request == request && one.snapshot == snapshot && one.has_tables_in(&now.schema);
-        match on_thread(move || Unfinished::all(&store)).await??.into_iter().rfind(is_same) {
-            Some(record) => Ok((record, true)),
-            None => {
-                Ok((Unfinished { request, snapshot, uuid: Uuid::new_v4(), began_s, ..Unfinished::default() }, false))
-            }
-        }
+        let earlier = on_thread(move || Unfinished::all(&store)).await??.into_iter().rfind(is_same);
+        let is_resumed = earlier.is_some();
+        let record =
+            earlier.unwrap_or_else(|| Unfinished { request, snapshot, uuid: Uuid::new_v4(), ..Unfinished::default() });
+        let began_s = if record.began_s > 0 { record.began_s } else { began_s };
+        Ok((Unfinished { began_s, is_timed: self.request.until.is_some(), ..record }, is_resumed))
     }
 
     fn notes(&self, backup: &Backup, selection: &Selection, is_resumed: bool) -> Vec<String> {

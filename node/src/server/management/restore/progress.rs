@@ -88,6 +88,15 @@ impl Tracker {
         });
     }
 
+    /// Advances a stage whose size is not known. `share` is the part of the stage that is done, from 0 to 1.
+    pub fn estimate_stage(&self, done_bytes: u64, share: f64) {
+        self.update(|progress| {
+            if let Some(stage) = progress.stage.as_mut().filter(|_| share > 0.0) {
+                (stage.done_bytes, stage.total_bytes) = (done_bytes, (done_bytes as f64 / share) as u64);
+            }
+        });
+    }
+
     pub fn get(&self) -> Progress {
         self.0.borrow().clone()
     }
@@ -155,6 +164,15 @@ mod tests {
             json!({ "name": "restoring", "percent_done": 25, "bytes_per_second": 50, "seconds_left": 15 })
         );
         assert!(after(0)["seconds_left"].is_null() && after(2_000)["seconds_left"] == 0);
+    }
+
+    #[test]
+    fn a_stage_of_unknown_size_is_estimated_from_its_share() {
+        let tracker = Tracker::default();
+        tracker.begin_stage("writing", 0);
+        tracker.estimate_stage(100, 0.25);
+        let stage = tracker.get().stage.expect("a stage").to_json(Duration::from_secs(2));
+        assert_eq!(stage, json!({ "name": "writing", "percent_done": 25, "bytes_per_second": 50, "seconds_left": 6 }));
     }
 
     #[tokio::test]

@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use starling_assembly::Node;
-use starling_assembly::restore::is_created_by;
+use starling_assembly::restore::{UnfinishedRestore, is_created_by};
 use starling_catalog::schema::{Schema, Table};
 use starling_ring::{HostId, Token};
-use starling_storage::model::Position;
+use starling_storage::model::{Position, TableId, TableRef};
 use starling_storage::store::Store;
 use uuid::Uuid;
 
@@ -32,6 +32,9 @@ pub(super) struct Unfinished {
     /// The start of the first attempt, in seconds since 1970.
     #[serde(default)]
     pub began_s: u64,
+    /// Whether changes are replayed into the table after the snapshot's rows.
+    #[serde(default)]
+    pub is_timed: bool,
     /// By the id of the created table.
     pub tables: BTreeMap<u32, TableProgress>,
     /// The damage that surveys have found, by the checkpoint's fingerprint. A resumed survey does not read the restored ranges again.
@@ -86,15 +89,20 @@ impl TableProgress {
     }
 }
 
-/// Tells the node of the recorded restores. Call this at the start, and when a restore is recorded or forgotten.
+/// Tells the node of the recorded restores. Call this at the start, and when a restore begins or ends.
 pub fn announce_unfinished(node: &Node, store: &Store) -> Result<(), String> {
-    node.set_unfinished_restores(
-        Unfinished::all(store)?.iter().map(|restore| (restore.uuid, restore.began_s)).collect(),
-    );
+    node.set_unfinished_restores(Unfinished::all(store)?.iter().filter_map(Unfinished::announcement).collect());
     Ok(())
 }
 
 impl Unfinished {
+    /// `None` for a record of release 4, which lacks its start. It would stop all purging of its tables.
+    fn announcement(&self) -> Option<UnfinishedRestore> {
+        let done = self.tables.iter().filter(|(_, table)| table.is_done && table.has_logged_parts && !self.is_timed);
+        let filled = done.map(|(id, table)| TableRef { id: TableId(*id), incarnation: table.incarnation }).collect();
+        (self.began_s > 0).then_some(UnfinishedRestore { uuid: self.uuid, began_s: self.began_s, filled })
+    }
+
     pub fn all(store: &Store) -> Result<Vec<Unfinished>, String> {
         let Some(json) = store.meta().get(UNFINISHED_KEY).map_err(|error| error.to_string())? else {
             return Ok(Vec::new());
@@ -136,6 +144,18 @@ impl Unfinished {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_tables_that_may_get_more_rows_keep_their_tombstones() {
+        let done = TableProgress { is_done: true, ..TableProgress::new(3) };
+        let tables = BTreeMap::from([(7, done), (8, TableProgress::new(0))]);
+        let filled = |began_s, is_timed| {
+            let record = Unfinished { began_s, is_timed, tables: tables.clone(), ..Unfinished::default() };
+            record.announcement().map(|restore| restore.filled)
+        };
+        assert_eq!(filled(1, false), Some(vec![TableRef { id: TableId(7), incarnation: 3 }]));
+        assert_eq!([filled(1, true), filled(0, false)], [Some(Vec::new()), None]);
+    }
 
     #[test]
     fn a_table_that_release_3_has_begun_is_written_again() {

@@ -10,6 +10,7 @@ use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
 use starling_assembly::restore::{TableReader, full_scan, split, split_off_half};
 use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_ring::Token;
 use starling_storage::expiry::date_no_earlier_than;
 use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
 use starling_storage::store::Store;
@@ -83,6 +84,7 @@ impl<'a> Writer<'a> {
                 Err(error) => failures.push((target.clone(), error)),
             }
         }
+        self.tracker.update(|progress| progress.stage = None);
         failures
     }
 
@@ -156,6 +158,8 @@ impl<'a> Writer<'a> {
         self.tracker.count(table.partitions, table.bytes, false);
         let (mut reader, mut walk) = (TableReader::new(checkpoints, source)?, TableWalk::whole(table.position()));
         let mut recorded_at = None::<Instant>;
+        let (earlier_bytes, first_token) = (table.bytes, table.position().map_or(Token::MIN, |at| at.token).0 as f64);
+        self.tracker.begin_stage("writing", 0);
         while !table.is_done {
             let position = walk.position().cloned();
             let page = walk
@@ -173,6 +177,9 @@ impl<'a> Writer<'a> {
                 self.tracker.count(u64::from(is_new), size_bytes, false);
             }
             table.advance_to(walk.position());
+            let token = walk.position().map_or(Token::MAX, |at| at.token).0 as f64;
+            let share = (token - first_token) / (Token::MAX.0 as f64 - first_token);
+            self.tracker.estimate_stage(table.bytes - earlier_bytes, share);
             if table.is_done || recorded_at.is_none_or(|at| at.elapsed() >= RECORD_INTERVAL) {
                 self.wait_for(0, target)?;
                 self.record.tables.insert(id.0, table.clone());

@@ -187,8 +187,8 @@ impl TransferProgress {
         }
     }
 
-    /// The progress of each table, for operators.
-    pub fn transfers(&self, cluster: &ClusterState) -> Vec<TableTransfer> {
+    /// The progress of each table, for operators. The rate of a stalled copy falls.
+    pub fn transfers(&self, cluster: &ClusterState, now_us: u64) -> Vec<TableTransfer> {
         let tables = self.tables.lock().clone();
         let named = tables.into_iter().filter_map(|(table, progress)| Some((cluster.table(table.id)?, progress)));
         let address =
@@ -202,7 +202,8 @@ impl TransferProgress {
                 ranges_left: summary.ranges_left as u64,
                 done: 1.0 - summary.tokens_left / (copied_tokens + summary.tokens_left).max(1.0),
                 bytes,
-                elapsed_us: last_block_us.saturating_sub(began_us),
+                elapsed_us: if bytes > 0 && summary.tokens_left > 0.0 { now_us } else { last_block_us }
+                    .saturating_sub(began_us),
             })
             .collect()
     }
