@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::time::Duration;
 
 use starling_ring::ConsistencyLevel::All;
 
@@ -10,7 +11,7 @@ use super::{
     add_nodes, create, create_keyspace, flip_middle, insert, keys, metric, run, start_admin, text, wait_until_alive,
     with_store,
 };
-use crate::harness::{Cluster, Exposition, Node, admin_ok, admin_refused, wait_until};
+use crate::harness::{Cluster, Exposition, Node, admin_ok, admin_refused, wait_at_most, wait_until};
 use crate::log::client::Client;
 use crate::membership::fill;
 
@@ -239,4 +240,48 @@ fn an_unfinished_restore_keeps_tombstones_and_its_coordinator() {
     });
     admin_ok(address, &restore);
     assert_eq!(keys(address, "copy.t").len(), 99);
+}
+
+#[test]
+fn a_restore_does_not_wait_for_a_view_that_a_join_holds_up() {
+    let mut cluster = Cluster::with_long_timeouts("restore-in-join");
+    add_nodes(&mut cluster, 2, &[("STARLING_NUM_TOKENS", "2")]);
+    let address = cluster.address(0);
+    fill(address, "large", 2, 1_000, 40_000);
+    create(address, "ks", 1);
+    let view = "SELECT k, v FROM ks.t WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)";
+    run(address, [format!("CREATE MATERIALIZED VIEW ks.by_v AS {view}")]);
+    insert(address, "ks.t", 0..100);
+    admin_ok(address, &["snapshot", "--name", "nightly", "ks"]);
+    let mut joiner = cluster.prepare(&[]);
+    joiner.set_environment("STARLING_ANTI_ENTROPY_THROTTLE", "64KiB");
+    joiner.begin();
+    cluster.add_begun(joiner);
+    wait_until("the ranges move", || metric(address, "starling_ranges_moving") > 0.0);
+    create_keyspace(address, "copy", 2);
+    let said = admin_ok(address, &["restore", "nightly", "ks", "--into", "copy"]);
+    assert!(!said.contains("advance slowly") && metric(address, "starling_ranges_moving") > 0.0, "{said}");
+    assert_eq!(keys(address, "copy.t").len(), 100);
+}
+
+/// In the long form the node stays down, and the restore waits two minutes for it.
+#[test]
+fn a_restore_of_a_kept_snapshot_survives_the_kill_of_a_node() {
+    let mut cluster = Cluster::with_long_timeouts("restore-lost-node");
+    add_nodes(&mut cluster, 3, &[PERIODIC, ("STARLING_NUM_TOKENS", "2")]);
+    let address = cluster.address(0);
+    fill(address, "k", 3, ROWS, VALUE_BYTES);
+    (0..3).for_each(|index| _ = admin_ok(cluster.address(index), &["compact"]));
+    admin_ok(address, &["snapshot", "--name", "nightly"]);
+    let command = start_admin(&cluster, address, &["restore", "nightly", "k", "--into", "copy"]);
+    let has_ended = || ["done", "failed"].iter().any(|state| get(address, "/v1/restore")["state"] == *state);
+    wait_until("the merge has begun", || get(address, "/v1/restore")["stage"]["name"] == "restoring" || has_ended());
+    cluster.node(2).kill();
+    if std::env::var_os("STARLING_FULL_TESTS").is_none() {
+        cluster.node(2).start();
+    }
+    wait_at_most(Duration::from_secs(400), "the restore has ended", has_ended);
+    let ended = command.end();
+    assert!(ended.success, "{}{}", ended.stdout, ended.stderr);
+    assert_eq!(keys(address, "copy.t").len(), ROWS);
 }

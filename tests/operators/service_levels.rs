@@ -195,6 +195,8 @@ fn scripts_and_initial_scans_keep_to_the_largest_allowed_page() {
     boss.run(&format!("UPDATE shop.orders SET note = 'paged' WHERE customer = 'a' AND id IN ({ids})"));
     std::fs::write(cluster.folder().join("all.cql"), "SELECT note FROM shop.orders;").unwrap();
     assert_eq!(run_tool(&cluster, &format!("shell {address} -u job -f all.cql")).matches("paged").count(), 100);
+    std::fs::write(cluster.folder().join("copy.cql"), "COPY shop.orders TO 'orders.csv';").unwrap();
+    assert!(run_tool(&cluster, &format!("shell {address} -u job -f copy.cql")).contains("100 rows exported"));
     run_tool(&cluster, &format!("stream shop.orders {address} -u job --initial-scan --until now --to events.json"));
     assert!(std::fs::read_to_string(cluster.folder().join("events.json")).unwrap().matches("paged").count() >= 100);
 }
@@ -208,6 +210,32 @@ fn the_pages_of_one_query_do_not_use_up_the_limits_of_all_its_partitions() {
     let select = format!("SELECT id FROM shop.orders WHERE customer IN ({customers})");
     let result = boss.runtime.block_on(boss.session.cql(&select, ()).page_size(1).all::<(i32,)>());
     assert_eq!(result.unwrap().len(), 60);
+}
+
+#[test]
+fn a_role_is_charged_for_the_columns_that_it_does_not_select_and_for_system_tables() {
+    let (cluster, boss) = start("levels-charged", 1, "");
+    boss.run(&format!("UPDATE shop.orders SET note = '{}' WHERE customer = 'a' AND id = 1", "n".repeat(500_000)));
+    let app = log_in(&cluster, "app");
+    let work_us = || {
+        boss.lines("SELECT work_us FROM system_views.role_stats WHERE role = 'app' ALLOW FILTERING")[0]
+            .parse::<u64>()
+            .unwrap()
+    };
+    let cost_us = |statement: &str| {
+        let before_us = work_us();
+        (0..20).for_each(|_| drop(app.run(statement)));
+        work_us() - before_us
+    };
+    let missing_row_us = cost_us("SELECT id FROM shop.orders WHERE customer = 'b'");
+    assert!(cost_us("UPDATE shop.orders SET note = '' WHERE customer = 'a' AND id = 1 IF note = ''") > 40_000);
+    for statement in [
+        "SELECT id FROM shop.orders WHERE customer = 'a'",
+        "SELECT count(*) FROM system_schema.columns",
+        "DESCRIBE FULL SCHEMA",
+    ] {
+        assert!(cost_us(statement) > 3 * missing_row_us, "{statement}");
+    }
 }
 
 #[test]

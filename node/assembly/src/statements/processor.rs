@@ -354,11 +354,15 @@ impl QueryProcessor {
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
         let answer = match &*statement {
-            Statement::Describe(wanted) => describe(cluster_state, session.keyspace().as_deref(), wanted)?,
+            Statement::Describe(wanted) => {
+                self.charged(call, || describe(cluster_state, session.keyspace().as_deref(), wanted))?
+            }
             Statement::ListRoles(_)
             | Statement::ListUsers
             | Statement::ListSuperusers
-            | Statement::ListPermissions(_) => self.list_roles(cluster_state, session, &statement)?,
+            | Statement::ListPermissions(_) => {
+                self.charged(call, || self.list_roles(cluster_state, session, &statement))?
+            }
             other if is_of_roles(other) => return self.change_roles(cluster_state, call, session, statement),
             _ => return self.change_schema(cluster_state, call, session, statement),
         };
@@ -376,7 +380,7 @@ impl QueryProcessor {
         descriptions: ColumnMetadata,
     ) {
         if read.is_virtual() {
-            let response = self.read_system_table(cluster_state, session, read, descriptions);
+            let response = self.charged(&call, || self.read_system_table(cluster_state, session, read, descriptions));
             return call.respond(&self.context, response.unwrap_or_else(ClientResponse::Error));
         }
         self.coordinator.read(cluster_state, call, read, level, descriptions);

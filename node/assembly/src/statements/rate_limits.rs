@@ -30,6 +30,14 @@ impl QueryProcessor {
         self.check_and_charge(cluster, call, operation)
     }
 
+    /// Charges the CPU time of `run` to the role of a call.
+    pub(super) fn charged<T>(&self, call: &ClientCall, run: impl FnOnce() -> T) -> T {
+        let Some(account) = &call.account else { return run() };
+        let (began_us, result) = (self.context.platform.cpu_us(), run());
+        account.charge(self.context.platform.cpu_us().saturating_sub(began_us) * 1_000);
+        result
+    }
+
     #[inline(never)]
     fn check_and_charge(
         &self,

@@ -82,6 +82,14 @@ fn failed(error: String) -> Refused {
     Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error)
 }
 
+/// Hides the credentials in the URLs of a text. Such URLs are refused, but the request is logged first.
+fn without_credentials(text: &str) -> String {
+    match (text.split_once("://"), text.rsplit_once('@')) {
+        (Some((scheme, _)), Some((before, after))) if scheme.len() < before.len() => format!("{scheme}://***@{after}"),
+        _ => text.to_owned(),
+    }
+}
+
 async fn list(State(backups): Shared) -> axum::Json<Value> {
     axum::Json(snapshots::list(backups.node.clone(), backups.world.clone()).await)
 }
@@ -90,7 +98,7 @@ async fn take(State(backups): Shared, RawQuery(query): RawQuery, headers: Header
     let (name, to, of) = (name(query.as_deref()), text(query.as_deref(), "to"), text(query.as_deref(), "of"));
     let of = of.iter().flat_map(|of| of.split(',')).filter(|name| !name.is_empty()).map(str::to_owned).collect();
     unless_from_web_page(&headers, || {
-        tracing::info!(name, to, ?of, "an operator asks for a snapshot");
+        tracing::info!(name, to = to.as_deref().map(without_credentials), ?of, "an operator asks for a snapshot");
         let (node, world) = (backups.node.clone(), backups.world.clone());
         Box::pin(async move {
             let new = NewSnapshot { name, to, of, ttl_ms: ttl_ms(query.as_deref())? };
@@ -130,7 +138,7 @@ async fn restore_progress(State(backups): Shared) -> axum::Json<Value> {
 async fn restore(State(backups): Shared, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
     let begin = async move {
         let request = restore_request(query.as_deref())?;
-        tracing::info!("an operator asks for {request:?}");
+        tracing::info!("an operator asks for {}", without_credentials(&format!("{request:?}")));
         let Some(host) = backups.restores.begun_elsewhere(&request).await else {
             return backups.restores.begin(request).await;
         };
@@ -239,4 +247,10 @@ async fn restore_task(State(backups): Shared, RawQuery(query): RawQuery) -> Resp
 
 async fn lease(State(backups): Shared, RawQuery(query): RawQuery) {
     backups.node.lease_snapshot(&name(query.as_deref()), LEASE_MS);
+}
+
+#[test]
+fn a_logged_location_has_no_credentials() {
+    assert_eq!(without_credentials("s3://key:se/cr@t@bucket/path"), "s3://***@bucket/path");
+    assert_eq!(without_credentials("/backups/a@b"), "/backups/a@b");
 }

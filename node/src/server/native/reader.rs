@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, DEADLINE};
 use super::budget::Reservation;
 use super::closing::LastRequests;
 use super::connection::{Backoff, Connection, FinishOnDrop};
@@ -82,6 +82,8 @@ pub(super) struct Reader {
     /// Backoff of the first queued request while it waits for memory or an in-flight slot.
     pub(super) backoff: Backoff,
     pub(super) admission: Admission,
+    /// Whether more bytes had arrived behind the last frame, and that frame was large.
+    pub(super) has_unread_requests: bool,
     /// Size of the next read, in bytes.
     pub(super) read_size_bytes: usize,
     /// Time by which more bytes must arrive.
@@ -117,6 +119,7 @@ impl Reader {
             backlog_reservation: Reservation::new(server.budget.clone()),
             backoff: Backoff::default(),
             admission: Admission::None,
+            has_unread_requests: false,
             read_size_bytes: READ_BYTES_MIN,
             deadline: Some(Instant::now() + HANDSHAKE_TIMEOUT),
             progress_bytes: 0,
@@ -199,6 +202,7 @@ impl Reader {
                     if was_admitted {
                         self.deadline = None;
                     }
+                    self.has_unread_requests = size_bytes > SMALL_FRAME_BYTES && !buffer.is_empty();
                     self.enqueue(header, body);
                     if !was_admitted || size_bytes > SMALL_FRAME_BYTES || !self.reserve_for_backlog() {
                         self.drain_backlog().await?;
@@ -290,7 +294,11 @@ impl Reader {
     async fn reserve(&mut self, held_bytes: usize, stream: i16, buffer: &mut BytesMut) -> Result<bool, Close> {
         let version = self.version.filter(|_| self.is_admitted()).ok_or(Close)?;
         let give_up_at = Instant::now() + PROGRESS_TIMEOUT;
-        let mut backoff = Backoff::default();
+        let (mut backoff, yields_until) = (Backoff::default(), Instant::now() + DEADLINE);
+        while self.reservation.bytes() == 0 && self.must_leave_memory() && Instant::now() < yields_until {
+            tokio::time::sleep(backoff.next()).await;
+            self.deadline = None;
+        }
         while !self.reservation.try_grow_to(held_bytes) {
             if self.connection.is_broken() {
                 return Err(Close);

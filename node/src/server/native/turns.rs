@@ -27,7 +27,9 @@ const TURN: Duration = Duration::from_millis(1);
 /// How often a connection that waits for a pass looks for late requests, and for the end of the server.
 const HELD_RECHECK: Duration = Duration::from_millis(100);
 /// A connection counts as new for this many requests.
-const NEW_REQUESTS: u64 = 16;
+const NEW_REQUESTS: u64 = 32;
+/// Large requests are read one at a time. If more bytes follow such a request, they count as so many waiting requests.
+const UNREAD_REQUESTS: u32 = 8;
 
 /// Why a turn ended.
 pub(super) enum Turn {
@@ -78,7 +80,8 @@ impl Reader {
         match self.admission {
             Admission::None if gate.has_window() && !self.server.is_closed() => {
                 let is_new = self.connection.facts.requests.load(Ordering::Relaxed) < NEW_REQUESTS;
-                self.admission = Admission::Awaited(gate.ask(self.backlog.len() as u32 + 1, is_new));
+                let wanted = self.backlog.len() as u32 + 1 + u32::from(self.has_unread_requests) * UNREAD_REQUESTS;
+                self.admission = Admission::Awaited(gate.ask(wanted, is_new));
                 false
             }
             Admission::None => true,
@@ -88,6 +91,12 @@ impl Reader {
                 true
             }
         }
+    }
+
+    /// Whether further requests should stay in the socket, so that this role's held requests leave memory for other roles.
+    pub(super) fn must_leave_memory(&self) -> bool {
+        self.connection.gate.get().is_some_and(|gate| gate.has_window())
+            && self.server.budget.receiving_bytes() > self.server.budget.receiving_limit_bytes() / 4
     }
 
     /// Whether the request has waited for a pass for so long that its client has probably given up.
@@ -217,10 +226,7 @@ impl Reader {
         buffer: &mut BytesMut,
     ) -> Option<std::io::Result<usize>> {
         let size_bytes = self.read_size_bytes;
-        // The held requests of one role must leave room for the large requests of other roles.
-        let is_held_back = self.connection.gate.get().is_some_and(|gate| gate.has_window())
-            && self.server.budget.receiving_bytes() > self.server.budget.receiving_limit_bytes() / 4;
-        let may_read = !is_held_back
+        let may_read = !self.must_leave_memory()
             && self.connection.has_room_for_refusals()
             && self.backlog_reservation.try_grow_to(self.backlog.bytes() + size_bytes);
         if matches!(turn, Turn::Held) {

@@ -79,6 +79,10 @@ impl Reader {
         let mut attempts = Attempts::new(self.attempts_max);
         loop {
             let page = self.session.cql(&self.select, (range.after, range.up_to)).options(request.clone()).run().await;
+            if page.as_ref().is_err_and(|error| error.refuses_page_size()) && request.page_size > Some(1) {
+                request.page_size = request.page_size.map(|rows| rows / 2);
+                continue;
+            }
             if let Some(pause) = page.as_ref().err().and_then(|error| attempts.pause_after(error)) {
                 tokio::time::sleep(pause).await;
                 continue;

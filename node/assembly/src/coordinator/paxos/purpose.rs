@@ -12,6 +12,7 @@ use starling_coordinate::paxos::{Fate, Findings, timestamp_us};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_query::plan::{ConditionalWrite, Verdict};
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget};
+use starling_storage::packed::PackedRead;
 
 use super::append::PendingAppend;
 use super::round::{Round, Setting};
@@ -26,6 +27,7 @@ use crate::coordinator::write::counter::CounterCall;
 use crate::shared::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use crate::shared::context::Context;
 use crate::shared::traces::TraceKey;
+use crate::shared::workloads::work::READ_BYTE_NS;
 
 /// Maximum size of the values that are stored with the request id of a false condition, in bytes. If they are larger, a retry
 /// answers only that the write was not applied.
@@ -179,6 +181,14 @@ fn is_too_large_to_keep(round: &Round, mutation: &Mutation) -> bool {
     round.setting.cluster.metadata.format_version.number() >= 7 && mutation.encode().len() > KEPT_MUTATION_BYTES_MAX
 }
 
+/// Charges the data that a conditional write has read to its role. Each replica reads the data, and the coordinator decodes it.
+fn charge_read(call: &ClientCall, round: &Round, data: ReadResult) -> ReadResult {
+    let Some(account) = &call.account else { return data };
+    let data = PackedRead::from(data);
+    account.charge((round.setting.live_replicas.len() as u64 + 1) * data.size_bytes() as u64 * READ_BYTE_NS);
+    data.result
+}
+
 impl Proposer {
     /// Evaluates the transaction on the data of a quorum, after all earlier decided writes have reached a quorum.
     pub(super) fn decide(&self, mut round: Box<Round>, findings: &Findings, turn: &mut WorkBatch) {
@@ -233,7 +243,8 @@ impl Proposer {
             return Ok(Decision::Outbid(timestamp));
         }
         match &round.transaction.purpose {
-            Purpose::Write { write, request_id, .. } => {
+            Purpose::Write { call, write, request_id, .. } => {
+                let data = charge_read(call, round, data);
                 if let Some(outcome) = round.earlier_outcome(findings, *request_id)? {
                     return Ok(Decision::Known(outcome));
                 }

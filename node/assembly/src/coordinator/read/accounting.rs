@@ -24,7 +24,10 @@ impl ReadRun {
             let rows = (read.rows.len() + decoded) as u64 + u64::from(read.dead_rows.count);
             let (replicas, paxos_ns) =
                 (self.requirement.required(), if self.serial.is_some() { work::PAXOS_NS } else { 0 });
-            account.charge(work::of_read(replicas, rows, BRIEF_ROWS_MAX) + u64::from(replicas) * paxos_ns);
+            account.charge(
+                work::of_read(replicas, rows, read.size_bytes() as u64, BRIEF_ROWS_MAX)
+                    + u64::from(replicas) * paxos_ns,
+            );
         }
     }
 }

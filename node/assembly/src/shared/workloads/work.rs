@@ -16,6 +16,8 @@ pub(crate) const PARSED_BYTE_NS: u64 = 50;
 /// A read of one replica, and each of its rows and tombstones.
 const READ_NS: u64 = 8_000;
 const READ_ROW_NS: u64 = 700;
+/// Each byte of the rows that a replica reads, also of the columns that are not selected.
+pub(crate) const READ_BYTE_NS: u64 = 2;
 /// The coordinator's part of each row of a long read.
 const LONG_READ_ROW_NS: u64 = 100;
 /// A write of a partition to one replica, and each byte that its mutation takes in memory.
@@ -26,9 +28,11 @@ const READ_AND_WRITE_NS: u64 = 25_000;
 pub(crate) const PAXOS_NS: u64 = 100_000;
 
 /// The work of one command of a read. Up to `short_rows_max` rows, the replicas have not measured it.
-pub(crate) fn of_read(replicas: u32, rows: u64, short_rows_max: u32) -> u64 {
+pub(crate) fn of_read(replicas: u32, rows: u64, size_bytes: u64, short_rows_max: u32) -> u64 {
     let short_rows = rows.min(short_rows_max.into());
-    u64::from(replicas) * (READ_NS + short_rows * READ_ROW_NS) + (rows - short_rows) * LONG_READ_ROW_NS
+    let short_bytes = size_bytes * short_rows / rows.max(1);
+    u64::from(replicas) * (READ_NS + short_rows * READ_ROW_NS + short_bytes * READ_BYTE_NS)
+        + (rows - short_rows) * LONG_READ_ROW_NS
 }
 
 /// The work of an operation's writes.

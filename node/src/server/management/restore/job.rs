@@ -63,7 +63,10 @@ impl Job {
     pub async fn restore(self, source: Source, changes: Option<Source>) -> Result<(), String> {
         let staging = self.world.disk.folder().join(RESTORING_DIRECTORY);
         self.lease(&source);
-        let restored = self.restore_from(source, changes).await;
+        let restored = match (&source, &changes) {
+            (Source::Cluster { snapshot, .. }, None) => self.restore_from_live_nodes(snapshot).await,
+            _ => self.restore_from(source, changes).await,
+        };
         delete_downloads(self.world.disk.folder().join(CHANGES_DIRECTORY)).await;
         if restored.is_ok() {
             delete_downloads(staging.clone()).await;
@@ -76,6 +79,23 @@ impl Job {
 
     pub fn reader(&self, directory: &str, is_forced: bool) -> Arc<Reader> {
         Reader::new(self.world.disk.folder().join(directory), self.world.clone(), self.tracker.clone(), is_forced)
+    }
+
+    /// Restores a snapshot that the cluster keeps. If a node with a checkpoint is lost meanwhile, the restore resumes without that checkpoint.
+    async fn restore_from_live_nodes(&self, snapshot: &str) -> Result<(), String> {
+        let source = || self.world.snapshot_source(&self.node, snapshot);
+        let before = source().list().await?;
+        let Err(error) = self.restore_from(source(), None).await else { return Ok(()) };
+        let live = source().list().await?;
+        if before.iter().all(|host| live.contains(host)) {
+            return Err(error);
+        }
+        tracing::warn!("a node has gone down, so the restore goes on without its checkpoint: {error}");
+        self.tracker.update(|progress| {
+            (progress.partitions, progress.bytes, progress.tables_done) = (0, 0, 0);
+            progress.notes = vec!["A node went down during the restore, so its checkpoint is left out.".into()];
+        });
+        self.restore_from(source(), None).await.map_err(|next| format!("{error}. Without the lost node: {next}"))
     }
 
     async fn restore_from(&self, source: Source, changes: Option<Source>) -> Result<(), String> {

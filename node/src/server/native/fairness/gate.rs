@@ -14,6 +14,11 @@ const COUNTED_TICKS: usize = 3;
 /// The smallest window still lets so many requests start in a tick.
 const STARTS_MIN: f64 = 0.1;
 
+/// New connections may start so many requests beside the window, so that a driver can connect even if its role has few shares.
+const EXTRA_STARTS_MAX: f64 = 48.0;
+/// So many of those starts come back in each tick.
+const EXTRA_STARTS_PER_TICK: f64 = 0.25;
+
 /// The right to start some requests. Each of them must be [released](Gate::release) when it ends, or if it does not start.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::server::native) struct Pass {
@@ -50,6 +55,8 @@ struct State {
     starts: Option<f64>,
     /// The fraction of a request that the last window has left for the next tick.
     remainder: f64,
+    /// The recent starts of new connections beside the window.
+    extra_starts: f64,
     tick: u8,
     /// The requests in flight, by their age in ticks.
     in_flight: [u32; COUNTED_TICKS],
@@ -73,6 +80,11 @@ impl Gate {
     /// A connection that `is_new` goes first, so that an operator with the same role can connect.
     pub fn ask(&self, wanted: u32, is_new: bool) -> oneshot::Receiver<Pass> {
         let ((sender, receiver), mut state) = (oneshot::channel(), self.state.lock());
+        if is_new && state.extra_starts < EXTRA_STARTS_MAX {
+            state.extra_starts += 1.0;
+            state.in_flight[0] += u32::from(sender.send(Pass { requests: 1, tick: state.tick }).is_ok());
+            return receiver;
+        }
         let place = if is_new { 0 } else { state.waiting.len() };
         state.waiting.insert(place, (wanted, sender));
         state.waiting_requests += u64::from(wanted);
@@ -106,6 +118,7 @@ impl Gate {
         let window = window.map(|window| window.max(1.0) + state.remainder);
         state.remainder = window.map_or(0.0, f64::fract);
         (state.window, state.tick) = (window.map(|window| window as u32), state.tick.wrapping_add(1));
+        state.extra_starts = (state.extra_starts - EXTRA_STARTS_PER_TICK).max(0.0);
         state.in_flight.rotate_right(1);
         state.in_flight[0] = 0;
         state.waiting.retain(|(_, sender)| !sender.is_closed());
@@ -177,6 +190,15 @@ mod tests {
         }
         gate.release(hanging.try_recv().unwrap());
         assert!(second.try_recv().is_ok() && third.try_recv().is_err());
+    }
+
+    #[test]
+    fn new_connections_start_a_limited_number_of_requests_beside_a_full_window() {
+        let gate = gate_with(1);
+        let _flood = [gate.ask(100, false), gate.ask(100, false)];
+        assert_eq!((0..100).filter(|_| gate.ask(1, true).try_recv().is_ok()).count(), 48);
+        gate.tick(Some(1.0), 1.0);
+        assert_eq!((0..100).filter(|_| gate.ask(1, true).try_recv().is_ok()).count(), 1);
     }
 
     #[test]
