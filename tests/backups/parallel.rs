@@ -8,8 +8,8 @@ use starling_ring::ConsistencyLevel::All;
 
 use super::restores::get;
 use super::{
-    add_nodes, create, create_keyspace, flip_middle, insert, keys, metric, run, start_admin, text, wait_until_alive,
-    with_store,
+    add_nodes, change, create, create_keyspace, flip_middle, insert, insert_large, keys, largest, metric, run,
+    start_admin, text, wait_until_alive, with_store,
 };
 use crate::harness::{Cluster, Exposition, Node, admin_ok, admin_refused, wait_at_most, wait_until};
 use crate::log::client::Client;
@@ -284,4 +284,23 @@ fn a_restore_of_a_kept_snapshot_survives_the_kill_of_a_node() {
     let ended = command.end();
     assert!(ended.success, "{}{}", ended.stdout, ended.stderr);
     assert_eq!(keys(address, "copy.t").len(), ROWS);
+}
+
+#[test]
+fn a_damaged_file_of_large_values_is_named_by_the_advised_verification() {
+    let mut cluster = Cluster::with_long_timeouts("restore-blob");
+    add_nodes(&mut cluster, 1, &[PERIODIC]);
+    let (address, location) = (cluster.address(0), cluster.folder().join("location"));
+    create(address, "ks", 1);
+    insert_large(address, "ks.t", 0..200);
+    admin_ok(address, &["compact"]);
+    admin_ok(address, &["snapshot", "--name", "nightly", "--to", text(&location)]);
+    let backup = location.join("nightly");
+    let checkpoint = std::fs::read_dir(&backup).unwrap().map(|entry| entry.unwrap().path()).find(|path| path.is_dir());
+    let damaged = largest(&checkpoint.unwrap(), "blob");
+    change(&damaged, |content| flip_middle(content));
+    let name = damaged.file_name().unwrap().to_str().unwrap();
+    let said = admin_refused(address, &["restore", text(&backup), "--into", "copy"]);
+    assert!(said.contains(name) || said.contains("verify-snapshot` names the damaged file"), "{said}");
+    assert!(admin_refused(address, &["verify-snapshot", text(&backup)]).contains(name));
 }

@@ -259,6 +259,8 @@ fn the_held_requests_of_a_flood_leave_room_for_another_roles_large_write() {
         app.run(&write(0, 1));
         admin_json(&cluster, "rolestats")["rows"][0]["wait_us"].as_u64() > Some(100_000)
     });
-    app.run(&write(0, 2 << 20));
+    let large =
+        app.session.cql("UPDATE shop.orders SET note = ? WHERE customer = 'a' AND id = 1", ("n".repeat(2 << 20),));
+    app.runtime.block_on(large.run()).unwrap();
     stop.store(true, Ordering::Relaxed);
 }

@@ -25,7 +25,7 @@ impl Node {
 
     /// Names the restores that this node has not finished. Their unfilled tables keep their tombstones.
     #[doc(hidden)]
-    pub fn set_unfinished_restores(&self, restores: Vec<crate::restore::UnfinishedRestore>) {
+    pub fn set_unfinished_restores(&self, restores: Vec<crate::shared::unfinished_restores::UnfinishedRestore>) {
         *self.context.restores.0.lock() = restores;
     }
 

@@ -53,8 +53,9 @@ pub(super) async fn for_builds(
         }
         // A node that has just restarted is awaited too, but does not stop a build.
         let is_held_up = advanced_at.elapsed() >= AWAITED_PATIENCE && views.iter().any(|view| !view.is_built);
-        let own_cause = || views.iter().filter(|view| !view.is_built).find_map(|view| view.last_error.clone());
-        let awaited = node.describe_awaited().or_else(own_cause).filter(|_| is_held_up);
+        let is_moving = node.cluster_state().is_some_and(|cluster| cluster.metadata.all_movements().next().is_some());
+        let moving = || is_moving.then(|| "views wait until the ranges have moved".into());
+        let awaited = node.describe_awaited().or_else(moving).filter(|_| is_held_up);
         awaited.or_else(|| world.disk.is_low().then(|| "the disk is nearly full".into())).map_or(Ok(()), Err)?;
         if builds != last {
             report(builds.iter().map(|(_, share)| share / builds.len() as f64).sum());
