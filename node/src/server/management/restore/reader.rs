@@ -104,8 +104,8 @@ impl Checkpoint {
     /// Classifies an error of a read of this checkpoint.
     pub fn failure(&self, error: &str) -> Failure {
         let damaged = || {
-            // RocksDB's errors do not name a blob file.
-            let is_named = error.contains(".sst") || error.contains(".blob");
+            // Most of RocksDB's errors do not name their blob file.
+            let is_named = error.contains(".sst") || error.contains(".blob") && !error.contains("*.blob");
             let remark = if is_named { "" } else { " (`starling admin verify-snapshot` names the damaged file)" };
             Failure::Damaged(format!(
                 "{}: {}{remark}",
