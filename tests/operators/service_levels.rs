@@ -239,6 +239,19 @@ fn a_role_is_charged_for_the_columns_that_it_does_not_select_and_for_system_tabl
 }
 
 #[test]
+fn a_flood_of_large_writes_leaves_room_for_another_roles_large_write() {
+    const WRITE: &str = "UPDATE shop.orders SET note = ? WHERE customer = 'a' AND id = 1";
+    let (cluster, _boss) = start("levels-large", 1, "");
+    let (app, jobs) = (log_in(&cluster, "app"), [(); 32].map(|()| log_in(&cluster, "job")));
+    for job in jobs.iter().flat_map(|job| [job; 2]) {
+        let session = job.session.clone();
+        job.runtime.spawn(async move { while session.cql(WRITE, ("n".repeat(1 << 20),)).run().await.is_ok() {} });
+    }
+    wait_until("the flood runs", || admin_json(&cluster, "rolestats")["rows"][0]["requests"].as_u64() > Some(150));
+    app.runtime.block_on(app.session.cql(WRITE, ("n".repeat(2 << 20),)).run()).unwrap();
+}
+
+#[test]
 fn the_held_requests_of_a_flood_leave_room_for_another_roles_large_write() {
     let (cluster, _boss) = start("levels-room", 1, "");
     let (app, stop) = (log_in(&cluster, "app"), Arc::new(AtomicBool::new(false)));

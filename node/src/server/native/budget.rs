@@ -187,11 +187,19 @@ pub(super) fn has_little_unread(held_bytes: usize) -> bool {
 pub(super) struct Reservation {
     budget: Arc<Budget>,
     bytes: usize,
+    /// A sum that includes `bytes`.
+    sum_bytes: Option<Arc<AtomicUsize>>,
 }
 
 impl Reservation {
     pub(super) fn new(budget: Arc<Budget>) -> Self {
-        Reservation { budget, bytes: 0 }
+        Reservation { budget, bytes: 0, sum_bytes: None }
+    }
+
+    /// Counts this reservation in a sum from now on. It must be empty.
+    pub(super) fn count_in(&mut self, sum_bytes: Arc<AtomicUsize>) {
+        debug_assert_eq!(self.bytes, 0);
+        self.sum_bytes = Some(sum_bytes);
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -205,6 +213,9 @@ impl Reservation {
         let granted = more == 0 || self.budget.receiving.try_take(self.bytes, more);
         if granted {
             self.bytes += more;
+            if let Some(sum_bytes) = &self.sum_bytes {
+                sum_bytes.fetch_add(more, Ordering::Relaxed);
+            }
         }
         granted
     }
@@ -213,6 +224,9 @@ impl Reservation {
         let bytes = std::mem::take(&mut self.bytes);
         if bytes > 0 {
             self.budget.receiving.release(bytes);
+            if let Some(sum_bytes) = &self.sum_bytes {
+                sum_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            }
         }
     }
 }

@@ -295,9 +295,15 @@ impl Reader {
         let version = self.version.filter(|_| self.is_admitted()).ok_or(Close)?;
         let give_up_at = Instant::now() + PROGRESS_TIMEOUT;
         let (mut backoff, yields_until) = (Backoff::default(), Instant::now() + DEADLINE);
-        while self.reservation.bytes() == 0 && self.must_leave_memory() && Instant::now() < yields_until {
-            tokio::time::sleep(backoff.next()).await;
-            self.deadline = None;
+        let role_bytes = self.connection.gate.get().map(|gate| gate.frame_bytes.clone());
+        if let Some(role_bytes) = role_bytes.filter(|_| self.reservation.bytes() == 0) {
+            // One role's large frames must leave memory for those of other roles.
+            let part_bytes = self.server.budget.receiving_limit_bytes() / 4;
+            while role_bytes.load(Ordering::Relaxed) > part_bytes && Instant::now() < yields_until {
+                tokio::time::sleep(backoff.next()).await;
+                self.deadline = None;
+            }
+            self.reservation.count_in(role_bytes);
         }
         while !self.reservation.try_grow_to(held_bytes) {
             if self.connection.is_broken() {

@@ -94,7 +94,7 @@ impl Reader {
     }
 
     /// Whether further requests should stay in the socket, so that this role's held requests leave memory for other roles.
-    pub(super) fn must_leave_memory(&self) -> bool {
+    fn must_leave_memory(&self) -> bool {
         self.connection.gate.get().is_some_and(|gate| gate.has_window())
             && self.server.budget.receiving_bytes() > self.server.budget.receiving_limit_bytes() / 4
     }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use starling_assembly::workloads::RoleAccount;
@@ -44,6 +44,8 @@ impl Demand {
 
 pub(in crate::server::native) struct Gate {
     pub account: Arc<RoleAccount>,
+    /// The memory that the role's connections have reserved for large frames.
+    pub frame_bytes: Arc<AtomicUsize>,
     has_window: AtomicBool,
     state: Mutex<State>,
 }
@@ -68,7 +70,7 @@ struct State {
 
 impl Gate {
     pub(super) fn new(account: Arc<RoleAccount>) -> Self {
-        Gate { account, has_window: AtomicBool::new(false), state: Mutex::default() }
+        Gate { account, frame_bytes: Arc::default(), has_window: AtomicBool::new(false), state: Mutex::default() }
     }
 
     /// Whether requests need a pass.
