@@ -64,18 +64,30 @@ part_of_last() { # PART
         "$1" "$folder/run.json"
 }
 
+# For how many milliseconds the JVM's optimising compiler has run or waited for a core. Prints 0 for a process that is no JVM.
+compiling_ms() { # PID
+    local thread
+    for thread in $(grep -ls '^C2 Compiler' "/proc/$1"/task/*/comm || true); do cat "${thread%comm}schedstat" 2>/dev/null || true; done |
+        awk '{ ns += $1 + $2 } END { printf "%.0f\n", ns / 1e6 }'
+}
+
 # Repeats a load in windows of 15 s until the server's CPU time per operation is level: none of the last three windows is more than
-# 5% cheaper than the cheapest earlier window. A JVM needs minutes to compile its hot paths. Fails after ten minutes.
+# 5% cheaper than the cheapest earlier window. A JVM needs minutes to compile its hot paths, and its cost can stay level meanwhile.
+# So its compiler must also have been idle for most of the last window. Fails after ten minutes.
 # The command must take the arguments of `starling bench`, and write JSON_FILE.
 warm_up() { # NAME JSON_FILE COMMAND...
-    local window costs=()
+    local window costs=() pid before_ms=0 now_ms
     for window in $(seq 40); do
         "${@:3}" --skip-load --warmup 0 --duration 15 --seed $((1000 + window))
         costs+=("$(python3 -c 'import json, sys; print(round(json.load(open(sys.argv[1]))["server_cpu_us_per_operation"], 1))' "$2")")
-        if python3 -c 'import sys; us = [float(cost) for cost in sys.argv[1:]]; sys.exit(len(us) < 4 or min(us[-3:]) < 0.95 * min(us[:-3]))' "${costs[@]}"; then
+        pid=$(python3 -c 'import json, sys; print(json.load(open(sys.argv[1]))["servers"][0]["pid"])' "$2")
+        now_ms=$(compiling_ms "$pid")
+        if [ $((now_ms - before_ms)) -lt 3000 ] &&
+            python3 -c 'import sys; us = [float(cost) for cost in sys.argv[1:]]; sys.exit(len(us) < 4 or min(us[-3:]) < 0.95 * min(us[:-3]))' "${costs[@]}"; then
             echo "$1 is warm. CPU us in each window: ${costs[*]}"
             return
         fi
+        before_ms=$now_ms
     done
     echo "$1 still gets faster after ten minutes: ${costs[*]}" >&2
     exit 1
