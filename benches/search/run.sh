@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What scans, indexes, views and vector searches cost. Each part prints CPU times of the nodes, and fails if a result is wrong.
+# What scans, indexes, views, vector searches and text searches cost. Each part prints CPU times of the nodes, and fails if a result is wrong.
 # Usage: [PYTHON=python3] [EMBEDDINGS=FILE] [NETWORK=127.0.88] benches/search/run.sh STARLING PART [ADDRESS PID]
 #   rounds    round trips of a scan of a small table, on 3, 12 and 30 nodes
 #   planner   queries by index, against the other order of their predicates and against a table without indexes
@@ -10,6 +10,10 @@
 #   peer      VECTORS (200,000) beside the Cassandra node with this ADDRESS and PID. It loads only about 10,000 in a minute
 #   growth    100,000 and 1,000,000 vectors
 #   spread    200,000 vectors on three nodes with one replica, against one node
+#   texts     100,000 and TEXTS (1,000,000) generated texts, beside Tantivy
+#   relevance nDCG@10 on one node and on three. Instead of ADDRESS and PID it takes a DIRECTORY and the LANGUAGE of its analyser. The
+#             directory has documents.tsv and queries.tsv (id, text), and judgements.tsv (id of a query, id of a relevant document)
+#   hybrid    nDCG@10 by words, by vectors and by both, with the same arguments
 #   example   runs the manual's example of semantic search
 # PYTHON needs the packages in requirements.txt. The first run with vectors downloads a model, and embeds the descriptions of
 # Debian's packages into EMBEDDINGS. That takes some minutes, and needs the package lists of `apt-get update`.
@@ -50,6 +54,16 @@ spread)
     for nodes in 1 3; do
         fresh "$nodes"
         client vectors spread
+    done
+    ;;
+texts | hybrid)
+    fresh 1
+    client text "$part" "${@:3}"
+    ;;
+relevance)
+    for nodes in 1 3; do
+        fresh "$nodes"
+        client text relevance "${@:3}"
     done
     ;;
 example)

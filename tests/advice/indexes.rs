@@ -63,12 +63,21 @@ fn advised_indexes_are_accepted_and_answer_the_query() {
 
     let target = between(&shell.error("CREATE INDEX ON t (f)"), "by using the '", "'");
     assert_eq!(shell.rows(&format!("CREATE INDEX ON t ({target}); SELECT p FROM t WHERE f = {{1}}")).len(), 1);
-    let sasi = |analyzer: &str| {
-        format!(
-            "CREATE CUSTOM INDEX ON users (email) USING 'org.apache.cassandra.index.sasi.SASIIndex' \
-             WITH OPTIONS = {{'analyzer_class': 'org.apache.cassandra.index.sasi.analyzer.{analyzer}'}}"
-        )
-    };
-    shell.ok(&sasi(&between(&shell.error(&sasi("StandardAnalyzer")), "set analyzer_class to its ", " ")));
-    assert_says(&shell.ok("SELECT age FROM users WHERE email LIKE 'a%'"), "36");
+}
+
+#[test]
+fn the_advised_text_index_answers_searches_for_words() {
+    let shell = Shell::start(
+        "advice-text",
+        "CREATE TABLE t (k int PRIMARY KEY, body text); INSERT INTO t (k, body) VALUES (7, 'Green tea')",
+    );
+    let advised =
+        between(&shell.error("SELECT k FROM t WHERE body LIKE '%tea%'"), "whole words, a text index is faster: ", "\n");
+    let (create, relation) = advised.split_once(" Then search with ").unwrap();
+    assert_says(&shell.ok(&format!("{create} SELECT k FROM t WHERE {relation}")), "7");
+    for query in ["SELECT k FROM t WHERE body : 'TEA'", "SELECT k FROM t ORDER BY body BM25 OF 'tea' LIMIT 1"] {
+        shell.ok("DROP INDEX t_body_idx");
+        let create = between(&shell.error(query), "needs a text index: ", "}");
+        assert_says(&shell.ok(&format!("{create}}}; {query}")), "7");
+    }
 }

@@ -27,7 +27,9 @@ UNREACHED = {
         "a batch over several partitions",
         "size of statements and results",
         "ANN OF a vector with NaN, or of a zero vector by cosine",
-        "a vector index on a primary key column; SASI's StandardAnalyzer",
+        "a vector index on a primary key column",
+        "`index_analyzer`, the operator `:`, and `ORDER BY ... BM25 OF`",
+        "stems and stop words of SASI's StandardAnalyzer",
         "`maximum_node_connections` and `construction_beam_width` of a vector index",
     ],
     "the generator avoids it, because a rule would have to excuse any rows": [

@@ -1,4 +1,4 @@
-//! The statements of the manual's pages on indexes, materialized views and vector search. The comment after a SELECT lists the names that it returns.
+//! The statements of the manual's pages on indexes, materialized views, vector search and text search. The comment after a SELECT lists the names that it returns.
 
 use starling_ring::ConsistencyLevel::Quorum;
 
@@ -8,7 +8,8 @@ use crate::log::client::Client;
 const PAGE: &str = concat!(
     include_str!("../../docs/manual/indexes.md"),
     include_str!("../../docs/manual/materialized-views.md"),
-    include_str!("../../docs/manual/vector-search.md")
+    include_str!("../../docs/manual/vector-search.md"),
+    include_str!("../../docs/manual/text-search.md")
 );
 
 #[test]

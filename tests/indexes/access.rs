@@ -33,10 +33,11 @@ async fn indexes_obey_permissions_and_masks() {
     for statement in [
         "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
         "CREATE TABLE app.people (id int PRIMARY KEY, age int, name text MASKED WITH mask_inner(1, 1), \
-         face vector<float, 2> MASKED WITH mask_null())",
+         face vector<float, 2> MASKED WITH mask_null(), notes text MASKED WITH mask_null())",
+        "CREATE INDEX ON app.people (notes) USING 'sai' WITH OPTIONS = {'index_analyzer': 'standard'}",
         "CREATE INDEX ON app.people (name)",
         "CREATE INDEX ON app.people (face) USING 'sai'",
-        "INSERT INTO app.people (id, age, name, face) VALUES (1, 36, 'Alice', [1, 2])",
+        "INSERT INTO app.people (id, age, name, face, notes) VALUES (1, 36, 'Alice', [1, 2], 'likes tea')",
         "CREATE ROLE clerk WITH PASSWORD = 'of the clerk' AND LOGIN = true",
     ] {
         ask(&superuser, statement).await.unwrap();
@@ -44,12 +45,14 @@ async fn indexes_obey_permissions_and_masks() {
     let clerk = log_in(&host, "clerk", "of the clerk").await;
     let by_name = "SELECT name FROM app.people WHERE name = 'Alice'";
     let by_face = "SELECT name FROM app.people ORDER BY face ANN OF [1, 1] LIMIT 1";
+    let by_word = "SELECT name FROM app.people WHERE notes : 'tea'";
+    let by_rank = "SELECT name FROM app.people ORDER BY notes BM25 OF 'tea' LIMIT 1";
     let changes = ["CREATE INDEX by_age ON app.people (age)", "DROP INDEX app.people_name_idx"];
     for (permission, expected) in
         [("MODIFY", None), ("SELECT", None), ("SELECT_MASKED", Some("'A***e'")), ("UNMASK", Some("'Alice'"))]
     {
         ask(&superuser, &format!("GRANT {permission} ON app.people TO clerk")).await.unwrap();
-        for query in [by_name, by_face] {
+        for query in [by_name, by_face, by_word, by_rank] {
             assert_eq!(ask(&clerk, query).await.as_deref(), expected, "{query}, with {permission}");
         }
     }

@@ -7,6 +7,7 @@ mod data_movement;
 mod planning;
 mod queries;
 mod reporting;
+mod text;
 mod upgrade;
 
 use std::net::Ipv4Addr;

@@ -37,7 +37,8 @@ fn add_awkward_tables(migration: &Migration) {
         r#"CREATE TABLE shop.odd ("true" int, c decimal, open "text", closed frozen<"text">, v text, PRIMARY KEY ("true", c))"#,
         r#"INSERT INTO shop.odd ("true", c, open, closed) VALUES (1, 12.50, {"false": 1}, {"false": 2})"#,
         "CREATE CUSTOM INDEX words ON shop.odd (v) USING 'org.apache.cassandra.index.sasi.SASIIndex' \
-         WITH OPTIONS = {'analyzer_class': 'org.apache.cassandra.index.sasi.analyzer.StandardAnalyzer'}",
+         WITH OPTIONS = {'analyzer_class': 'org.apache.cassandra.index.sasi.analyzer.StandardAnalyzer', \
+         'tokenization_locale': 'ja', 'tokenization_enable_stemming': 'true'}",
     ] {
         migration.source.run(statement);
     }

@@ -47,9 +47,21 @@ pub fn advice_in_keyspace(
         let key = key_of("view", columns);
         return format!("{key} A view cannot have an index: add ALLOW FILTERING, or query its table {}.", view.table);
     }
-    let missing =
-        Definition::find(&schema, table).and_then(|table| table.missing(indexes::needed(query, columns)?, columns));
-    key_of("table", columns) + &proposal(keyspace, table, missing)
+    let definition = Definition::find(&schema, table);
+    let missing = definition.as_ref().and_then(|table| table.missing(indexes::needed(query, columns)?, columns));
+    let sought =
+        indexes::sought_words(query).filter(|(column, _)| missing.is_some() && columns.others.contains(column));
+    let by_words = sought.zip(definition).map_or_else(String::new, |((column, words), definition)| {
+        let (has_index, [keyspace, table, column]) = (definition.has_text_index(&column), [keyspace, table, &column].map(quoted));
+        match has_index {
+            true => format!(" To find whole words with the text index, search with {column} : '{words}'"),
+            false => format!(
+                "\nTo find whole words, a text index is faster: CREATE INDEX ON {keyspace}.{table} ({column}) USING 'sai' WITH OPTIONS = \
+                 {{'index_analyzer': 'standard'}}; Then search with {column} : '{words}'"
+            ),
+        }
+    });
+    key_of("table", columns) + &proposal(keyspace, table, missing) + &by_words
 }
 
 fn list(names: &[String], separator: &str) -> String {

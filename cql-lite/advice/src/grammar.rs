@@ -5,7 +5,7 @@ use starling_cql_lite::parser::syntax_error;
 
 /// Keywords, and phrases whose words the parser only accepts together.
 const KEYWORDS: &str = "ADD, ALL KEYSPACES, ALL PERMISSIONS, ALL ROLES, ALLOW FILTERING, ALTER, ANALYZE, AND, ANN OF, APPLY BATCH, AS, ASC, \
-    ATTACH, AUTHORIZE, BATCH, BEGIN, BETWEEN, BY, CHECK, CLUSTER, CLUSTERING ORDER BY, CONTAINS, COUNTER, CREATE, CUSTOM INDEX, \
+    ATTACH, AUTHORIZE, BATCH, BEGIN, BETWEEN, BM25 OF, BY, CHECK, CLUSTER, CLUSTERING ORDER BY, CONTAINS, COUNTER, CREATE, CUSTOM INDEX, \
     DEFAULT, DELETE, DESC, DESCRIBE, DETACH, DISTINCT, DROP, EXISTS, EXPLAIN, FALSE, FILTERING, FROM, GRANT, GROUP BY, IF, IN, INDEX, INSERT, \
     INTERNALS, INTO, IS NOT NULL, JSON, KEY, KEYSPACE, KEYSPACES, LIKE, LIMIT, LIST, LOGIN, MASKED WITH, MATERIALIZED VIEW, \
     MODIFY, NOT, NULL, OF, ON, \
@@ -30,7 +30,7 @@ pub const TYPES: &str = "ascii bigint blob boolean counter date decimal double d
 
 /// The most common functions, separated by spaces.
 pub const FUNCTIONS: &str = "avg( cast( count( current_date( current_timestamp( from_json( max( min( now( \
-    similarity_cosine( sum( to_date( to_json( to_timestamp( token( ttl( uuid( writetime(";
+    score( similarity_cosine( sum( to_date( to_json( to_timestamp( token( ttl( uuid( writetime(";
 
 /// The most common options of tables, separated by spaces.
 pub const TABLE_OPTIONS: &str = "cdc comment compaction compression default_time_to_live gc_grace_seconds per_partition_rate_limit read_repair speculative_retry";

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use starling_cql_lite::ast::{
-    BetweenSubject, CreateTable, IndexTargetKind, Operator, RelationKind, Statement, TypeName, TypeNameKind,
+    BetweenSubject, CreateIndex, CreateTable, IndexTargetKind, Operator, PropertyValue, Relation, RelationKind,
+    Statement, TermKind, TypeName, TypeNameKind,
 };
 use starling_cql_lite::parser::parse_statement;
 
@@ -52,6 +53,8 @@ fn demands(relation: RelationKind) -> Option<Vec<(String, Demand)>> {
         Operator::NotEq => None,
     };
     let (columns, demand) = match relation {
+        // The server accepts `:` only if the column has a text index.
+        RelationKind::Column { value, .. } if value.as_words().is_some() => return Some(Vec::new()),
         RelationKind::Column { column, operator, .. } => (vec![column], of_operator(operator)?),
         RelationKind::In { column, .. } => (vec![column], Demand::Equal),
         RelationKind::Between { subject: BetweenSubject::Column(column), .. } => (vec![column], Demand::Range),
@@ -66,12 +69,28 @@ fn demands(relation: RelationKind) -> Option<Vec<(String, Demand)>> {
     Some(columns.into_iter().map(|column| (column.name, demand)).collect())
 }
 
-/// One index for each relation that the primary key does not answer; `None` if indexes cannot help.
-pub(crate) fn needed(query: &[Word<'_>], columns: &Columns) -> Option<Vec<Index>> {
+fn relations(query: &[Word<'_>]) -> Option<Vec<Relation>> {
     let select: Vec<&str> = query.iter().skip_while(|word| !word.is("select")).map(|word| word.text).collect();
     let Statement::Select(select) = parse_statement(&select.join(" ")).ok()?.statement else { return None };
+    Some(select.relations)
+}
+
+/// The column and the words of the first relation of the form `column LIKE '%words%'`.
+pub(crate) fn sought_words(query: &[Word<'_>]) -> Option<(String, String)> {
+    relations(query)?.into_iter().find_map(|relation| {
+        let RelationKind::Column { column, operator: Operator::Like, value } = relation.kind else { return None };
+        let TermKind::Constant(pattern) = value.kind else { return None };
+        let words = pattern.text.strip_prefix('%')?.strip_suffix('%')?;
+        let are_words =
+            words.chars().all(|letter| letter.is_alphanumeric() || letter == ' ') && !words.trim().is_empty();
+        are_words.then(|| (column.name, words.to_owned()))
+    })
+}
+
+/// One index for each relation that the primary key does not answer; `None` if indexes cannot help.
+pub(crate) fn needed(query: &[Word<'_>], columns: &Columns) -> Option<Vec<Index>> {
     let mut open =
-        select.relations.into_iter().map(|relation| demands(relation.kind)).collect::<Option<Vec<_>>>()?.concat();
+        relations(query)?.into_iter().map(|relation| demands(relation.kind)).collect::<Option<Vec<_>>>()?.concat();
     let key = || columns.partition_key.iter().chain(&columns.clustering);
     let fixed = key().take_while(|name| open.contains(&((*name).clone(), Demand::Equal))).count();
     if fixed >= columns.partition_key.len() {
@@ -131,6 +150,16 @@ impl<'a> Definition<'a> {
         Some(needed)
     }
 
+    /// Whether the column has an index with the option `index_analyzer`.
+    pub fn has_text_index(&self, column: &str) -> bool {
+        self.schema.iter().any(|statement| match statement {
+            Statement::CreateIndex(index) if index.table.name.name == self.table.name.name.name => {
+                is_of_words(index) && index.targets.iter().any(|target| target.column.name == column)
+            }
+            _ => false,
+        })
+    }
+
     fn has_index(&self, wanted: &Index) -> bool {
         self.schema.iter().any(|statement| match statement {
             Statement::CreateIndex(index) if index.table.name.name == self.table.name.name.name => {
@@ -153,6 +182,12 @@ impl<'a> Definition<'a> {
         }
         names.contains("duration")
     }
+}
+
+fn is_of_words(index: &CreateIndex) -> bool {
+    index.properties.iter().any(|property| {
+        matches!(&property.value, PropertyValue::Map(options) if options.iter().any(|(name, _)| name.to_string() == "'index_analyzer'"))
+    })
 }
 
 fn is_collection(type_name: &TypeName) -> bool {

@@ -71,9 +71,10 @@ impl Display for Relation {
 impl Display for RelationKind {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            RelationKind::Column { column, operator, value } => {
-                write!(formatter, "{column} {} {value}", operator.as_str())
-            }
+            RelationKind::Column { column, operator, value } => match value.as_words() {
+                Some(text) => write!(formatter, "{column} : {text}"),
+                None => write!(formatter, "{column} {} {value}", operator.as_str()),
+            },
             RelationKind::In { column, values } => write!(formatter, "{column} IN {values}"),
             RelationKind::IsNotNull { column } => write!(formatter, "{column} IS NOT NULL"),
             RelationKind::Element { column, key, operator, value } => {

@@ -133,3 +133,24 @@ impl ArithmeticOperator {
         }
     }
 }
+
+/// The name of the call that [`Term::words_of`] makes. No statement can have this name without quotes.
+const WORDS: &str = ":";
+
+impl Term {
+    /// The words of a text. The syntax tree is a released type that cannot get new variants. So `c : text` is parsed as
+    /// [`Operator::Like`](super::Operator::Like) with such a term, and `c BM25 OF text` as
+    /// [`OrderingKind::NearestTo`](super::OrderingKind::NearestTo) with such a term.
+    pub(crate) fn words_of(text: Term) -> Term {
+        let position = text.position;
+        let name =
+            QualifiedName { keyspace: None, name: Identifier { name: WORDS.to_owned(), quoted: false, position } };
+        Term { kind: TermKind::Function(FunctionCall { name, arguments: vec![text] }), position }
+    }
+
+    /// The text, if this term is the right-hand side of `:` or of `BM25 OF`. Those are parsed as LIKE and as `ANN OF`.
+    pub fn as_words(&self) -> Option<&Term> {
+        let TermKind::Function(FunctionCall { name, arguments }) = &self.kind else { return None };
+        arguments.first().filter(|_| name.name.name == WORDS && !name.name.quoted)
+    }
+}

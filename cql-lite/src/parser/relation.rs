@@ -86,6 +86,9 @@ impl Parser<'_> {
             self.expect_word("null")?;
             return Ok(RelationKind::IsNotNull { column });
         }
+        if self.accept(TokenKind::Colon) {
+            return Ok(RelationKind::Column { column, operator: Operator::Like, value: Term::words_of(self.term()?) });
+        }
         let operator = if self.accept_word("like") { Operator::Like } else { self.comparison_or_contains()? };
         Ok(RelationKind::Column { column, operator, value: self.term()? })
     }

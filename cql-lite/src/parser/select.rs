@@ -1,6 +1,6 @@
 //! Parses SELECT.
 
-use crate::ast::{AliasedSelector, Ordering, OrderingKind, Relation, Select, Selection};
+use crate::ast::{AliasedSelector, Ordering, OrderingKind, Relation, Select, Selection, Term};
 use crate::lexer::{Token, TokenKind};
 
 use super::cursor::{Parsed, Parser};
@@ -91,9 +91,10 @@ impl Parser<'_> {
 
     fn ordering(&mut self) -> Parsed<Ordering> {
         let column = self.column_name()?;
-        let kind = if self.accept_word("ann") {
+        let is_by_words = self.accept_word("bm25");
+        let kind = if is_by_words || self.accept_word("ann") {
             self.expect_word("of")?;
-            let vector = self.term()?;
+            let vector = if is_by_words { Term::words_of(self.term()?) } else { self.term()? };
             if self.accept_word("desc") {
                 OrderingKind::FarthestFrom(vector)
             } else {

@@ -5,11 +5,13 @@
 
 mod search;
 mod similarity;
+pub(crate) mod text;
 mod union;
 
 pub use search::{IndexLookup, LookupPath, PREDICATES_MAX, Search, SearchGoal};
 pub(crate) use similarity::floats;
 pub use similarity::{Similarity, rank};
+pub use text::{Bm25, TextQuestion, WORDS_MAX};
 pub use union::{Nominated, Redirect, unite};
 
 use std::fmt::Debug;
@@ -128,6 +130,12 @@ pub trait Terms: Debug + Send + Sync {
     fn approximation(&self) -> Option<Approximation> {
         None
     }
+
+    /// Whether this is a text index, which answers a [`TextQuestion`]. Its values are single cells. Their terms are their words,
+    /// each as often as it occurs, and none is empty. The answer must not change during the life of an index.
+    fn are_words(&self) -> bool {
+        false
+    }
 }
 
 /// The options of an approximate vector index.
@@ -169,6 +177,15 @@ impl IndexDefinition {
     /// The options of an approximate vector index; `None` for all other indexes.
     pub fn approximation(&self) -> Option<Approximation> {
         self.terms.approximation().filter(|_| self.is_vector)
+    }
+
+    pub(crate) fn is_text(&self) -> bool {
+        self.terms.are_words()
+    }
+
+    /// Whether a write only marks its row, and leaves the indexing to background work.
+    pub(crate) fn has_marks(&self) -> bool {
+        self.is_vector || self.is_text()
     }
 
     /// Whether [`UNKNOWN_TERM`] stands for any term in this index.

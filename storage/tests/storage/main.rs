@@ -24,6 +24,7 @@ mod rocks_processes;
 mod rocks_store;
 mod stubs;
 mod suite;
+mod text_indexes;
 mod time_series;
 mod trees;
 mod vector_indexes;

@@ -5,6 +5,7 @@ import unittest
 
 from cassandra import ConsistencyLevel
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
+from cassio.table.cql import STANDARD_ANALYZER
 from langchain_community.vectorstores import Cassandra
 from langchain_core.embeddings import Embeddings
 
@@ -47,7 +48,7 @@ class VectorStore(unittest.TestCase):
         )
 
     def setUp(self) -> None:
-        self.store = Cassandra(WordCounts(), self.session, "library", "documents")
+        self.store = Cassandra(WordCounts(), self.session, "library", "documents", body_index_options=[STANDARD_ANALYZER])
         self.store.clear()
         texts, metadatas = zip(*DOCUMENTS.values())
         self.store.add_texts(list(texts), list(metadatas), ids=list(DOCUMENTS))
@@ -79,6 +80,14 @@ class VectorStore(unittest.TestCase):
         self.assertEqual(self.search("tea", 2), ["teapot", "latte"])
         self.assertEqual(self.store.delete_by_metadata_filter({"shelf": "china"}), 3)
         self.assertEqual(self.search("tea", 5), ["latte"])
+
+    def test_a_body_search_needs_all_its_words(self) -> None:
+        def search(words: str | list[str]) -> list[str]:
+            return [document.id for document in self.store.similarity_search("tea", k=5, body_search=words)]
+
+        self.assertEqual(search("POT"), ["teapot", "set"])
+        self.assertEqual(search(["pot", "cup"]), ["set"])
+        self.assertEqual(search("coffee"), [])
 
     def test_a_diverse_search_skips_a_similar_document(self) -> None:
         found = self.store.max_marginal_relevance_search("tea", k=2, fetch_k=5, lambda_mult=0.1)

@@ -55,6 +55,7 @@ fn index_counts(reports: &[Report]) -> Vec<(&'static str, u64)> {
         ("queries", sum(|totals| totals.queries)),
         ("exact", sum(|totals| totals.exact_queries)),
         ("vector searches", sum(|totals| totals.vector_searches)),
+        ("text searches", sum(|totals| totals.text_searches)),
         ("approximate", sum(|totals| totals.approximations)),
         ("lookups", sum(|totals| totals.lookups)),
         ("index changes", sum(|totals| totals.index_changes)),

@@ -53,7 +53,7 @@ pub use companion::Companion;
 pub use constraint::{Comparison, Constraint, Pattern};
 pub use delta::SchemaDelta;
 pub use dropped::DroppedColumn;
-pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode, VectorSearch};
+pub use index::{Analyzer, Index, IndexClass, IndexTarget, SasiMode, VectorSearch, WordAnalyzer};
 pub use mask::{ColumnMask, MaskFunctions};
 pub use materialized_view::{MaterializedView, ViewBuild};
 pub use role::{RoleRules, TableRole};

@@ -95,6 +95,8 @@ impl Schema {
             .any(|table| is_limited(&table.options) || table.views.iter().any(|view| is_limited(&view.options)))
         {
             Some("The option per_partition_rate_limit")
+        } else if self.tables().flat_map(|table| &table.indexes).any(|index| index.word_analyzer().is_some()) {
+            Some("Indexes of words")
         } else if version.number() == 7 {
             None
         } else if self.tables().any(|table| table.stream.is_some()) {

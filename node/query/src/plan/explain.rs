@@ -1,4 +1,4 @@
-//! Describes a bound statement in words, for EXPLAIN. The description has no values of the statement.
+//! Describes a bound statement in words, for EXPLAIN. The description has no values of the statement, except the words that a text index is asked for.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,21 @@ use starling_storage::index::LookupPath;
 use starling_storage::model::ReadTarget;
 
 use super::operation::{Operation, WriteOperation};
+use super::restrictions::filter::Filter;
+use super::selection::ranking::Criterion;
 use super::selection::read::ReadOperation;
+use super::selection::relevance::WordQuery;
+
+/// Number of the words of a search that are listed.
+const LISTED_WORDS_MAX: usize = 20;
+
+fn word_list(words: &[impl AsRef<str>]) -> String {
+    let listed = Vec::from_iter(words.iter().take(LISTED_WORDS_MAX).map(|word| format!("'{}'", word.as_ref())));
+    match words.len() - listed.len() {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
+    }
+}
 
 /// A number with its noun, which gets an `s` unless the number is 1.
 pub fn counted(count: impl TryInto<u64>, noun: &str) -> String {
@@ -97,7 +111,7 @@ impl ReadOperation {
         let all = names.join(", ");
         let driver = match probed {
             _ if names.is_empty() => return Vec::new(),
-            _ if self.is_vector_search() => return vec![format!("index: the replicas filter by {all}")],
+            _ if self.plan.ranking.is_some() => return vec![format!("index: the replicas filter by {all}")],
             Some(LookupPath::LeftToScan { rows_per_match }) => {
                 return vec![format!(
                     "index: not used, because 1 in {} matches and a scan is cheaper",
@@ -114,6 +128,30 @@ impl ReadOperation {
         let intersect = (!names.is_empty())
             .then(|| format!("intersect: the replicas test the candidates against {}", names.join(", ")));
         [format!("index: {driver} finds the candidates")].into_iter().chain(intersect).collect()
+    }
+
+    fn ranking_words(&self) -> Option<&WordQuery> {
+        let mut parts = self.search.iter().flat_map(|search| &search.ranking).flat_map(|ranking| &ranking.parts);
+        parts.find_map(|part| if let Criterion::Words(words) = part { Some(words) } else { None })
+    }
+
+    /// The words of the filters and of the ranking, as the analysers have reduced them.
+    fn word_steps(&self, probed: Option<LookupPath>) -> Vec<String> {
+        let name = |column: usize| &self.plan.info.column(column).name;
+        let wanted = self.filters.iter().filter_map(Filter::words).map(|(column, amount, words)| match words {
+            [] => format!("words: none for {}, so no row has them", name(column)),
+            words => format!("words: {} has {amount} of {}", name(column), word_list(words)),
+        });
+        let ranked = self.ranking_words().map(|query| {
+            let words = Vec::from_iter(query.words.iter().map(|(word, _)| String::from_utf8_lossy(word)));
+            let source = if probed == Some(LookupPath::AllRows) {
+                "a scan, until the index is built"
+            } else {
+                &query.index.name
+            };
+            format!("text search: by BM25 of {} in {}, from {source}", word_list(&words), name(query.column))
+        });
+        wanted.chain(ranked).collect()
     }
 
     fn steps(&self, probed: Option<LookupPath>) -> Vec<String> {
@@ -139,7 +177,10 @@ impl ReadOperation {
             let mut columns = plan.restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied());
             steps.push(format!("filter: the coordinator tests {} on each row", names(&mut columns)));
         }
-        if let Some(nearest) = &plan.nearest {
+        steps.extend(self.word_steps(probed));
+        if let Some(nearest) = plan.ranking.as_ref().and_then(|ranking| ranking.nearest.as_ref()) {
+            // The first lookup of a hybrid search is about its words.
+            let probed = probed.filter(|_| self.ranking_words().is_none());
             let usual = if nearest.search == VectorSearch::Exact {
                 "exact"
             } else {
@@ -147,6 +188,9 @@ impl ReadOperation {
             };
             let how = probed.map_or_else(|| usual.to_owned(), |path| path_text(path, &[]));
             steps.push(format!("vector search: by {}; {how}", info.column(nearest.column).name));
+        }
+        if plan.ranking.as_ref().is_some_and(|ranking| ranking.words.is_some() && ranking.nearest.is_some()) {
+            steps.push("fusion: the coordinator adds 1 / (60 + place) for each of the two rankings".to_owned());
         }
         if plan.aggregates() {
             steps.push(format!("aggregate: {}", if plan.grouping.is_some() { "by group" } else { "all rows" }));

@@ -30,6 +30,9 @@ impl LocalIndex {
 
     /// The steps of the index's analyser, in words; `None` if it has no analyser.
     fn analyzer(&self) -> Option<String> {
+        if let Some(words) = self.index.word_analyzer() {
+            return Some(words.to_string());
+        }
         let analyzer = self.index.analyzer()?;
         let steps = [
             (analyzer.delimiter.is_some(), "split"),
@@ -42,6 +45,9 @@ impl LocalIndex {
 
     /// The analyser as Cassandra names it. An SAI index that is not on a vector has only text options.
     fn sai_analyzer(&self) -> String {
+        if let Some(words) = self.index.word_analyzer() {
+            return words.to_string();
+        }
         if self.index.options.is_empty() || self.index.similarity().is_some() {
             return "NoOpAnalyzer".to_owned();
         }

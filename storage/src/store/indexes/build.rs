@@ -14,6 +14,7 @@ use super::scan::{TableScan, Way};
 use super::state::IndexState;
 use super::sweep::{Entry, EntryCheck};
 use super::terms::RowTerms;
+use super::text::TextCheck;
 use super::values::{Values, key_after};
 use super::vectors::{VectorCheck, needed_mark};
 use crate::engine::{Batch, Durability, Snapshot, Space};
@@ -162,6 +163,9 @@ impl Indexer {
             let written = entries.len();
             self.shared.engine.write(batch_of(entries), Durability::Sync)?;
             self.shared.stats.index_entries_missing.fetch_add(written as u64, Ordering::Relaxed);
+            if definition.has_marks() {
+                state.changes.fetch_add(written as u64, Ordering::Relaxed);
+            }
             count += written;
             Ok(())
         })?;
@@ -189,6 +193,10 @@ impl Indexer {
         }
         let (snapshot, (start, end)) = (self.shared.engine.snapshot()?, state.index.entries());
         let values = Values::new(&*snapshot, &self.shared.filter, &definition);
+        if definition.is_text() {
+            TextCheck::new(&*snapshot, values, &state)?.count(&mut check, now_s)?;
+            return Ok(check);
+        }
         if definition.is_vector {
             VectorCheck::new(&*snapshot, values, &state).count(&mut check, now_s)?;
             return Ok(check);
@@ -214,6 +222,8 @@ impl Indexer {
         let (start, end) = key::token_range(state.index.table, Token::MIN, Token::MAX);
         let (snapshot, progress) = (self.shared.engine.snapshot()?, state.progress.lock().clone());
         let mut vectors = VectorCheck::new(&*snapshot, Values::new(&*snapshot, &self.shared.filter, definition), state);
+        let texts = || TextCheck::new(&*snapshot, Values::new(&*snapshot, &self.shared.filter, definition), state);
+        let mut texts = definition.is_text().then(texts).transpose()?;
         let has = |entry: &[u8]| snapshot.get(Space::Indexes, entry).map(|found| found.is_some());
         let (range, mut unfinished) = ((resume.max(&start[..]), &end[..]), None);
         loop {
@@ -224,9 +234,10 @@ impl Indexer {
                 if !progress.covers(&row_key, &key::successor(&row_key), i64::MAX) {
                     continue;
                 }
-                let is_found = match definition.is_vector {
-                    true => vectors.is_indexed(&row_key)?,
-                    false => {
+                let is_found = match &mut texts {
+                    Some(texts) => texts.is_indexed(&row_key)?,
+                    None if definition.is_vector => vectors.is_indexed(&row_key)?,
+                    None => {
                         has(&entry)?
                             || definition.has_unknown_terms() && has(&state.index.entry(UNKNOWN_TERM, &row_key, &[]))?
                     }
@@ -268,7 +279,7 @@ impl Indexer {
         let mut values = Values::new(snapshot, &self.shared.filter, definition);
         let mut rows = 0;
         while let Some((place, _)) = scan.next_place()? {
-            if !definition.is_vector {
+            if !definition.has_marks() {
                 let row = UnfinishedRow { key: place.key.to_vec(), terms: values.terms(place)?, done: 0 };
                 needed.add_row(state.index, row, expired_s);
             } else if let Some((mark, expires_s)) = needed_mark(&mut values, state.index, generation, place)?

@@ -63,6 +63,14 @@ impl IndexRef {
         key
     }
 
+    /// A key of a text index. Such an index has no blocks either.
+    pub(super) fn text_key(self, kind: u8, rest: &[&[u8]]) -> Vec<u8> {
+        let mut key = self.head(BLOCK, 48);
+        key.push(kind);
+        rest.iter().for_each(|part| key.extend_from_slice(part));
+        key
+    }
+
     /// The part of an [`IndexRef::approximate_key`] after its kind.
     pub(super) fn approximate_rest(key: &[u8]) -> &[u8] {
         key.get(HEAD_LENGTH + 1..).unwrap_or_default()

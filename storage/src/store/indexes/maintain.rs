@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::expiries::Expiries;
 use super::state::{IndexState, Progress};
 use super::sweep::Sweep;
+use super::text::TextWork;
 use super::vectors::ListWork;
 use super::{IndexSettings, LocalIndex};
 use crate::engine::{Batch, Compacted, Durability, Space};
@@ -59,7 +60,7 @@ pub enum IndexStep {
     Idle,
     /// Rows were indexed.
     Built,
-    /// Entries were swept, or an approximate vector index has had other work.
+    /// Entries were swept, or a text index or an approximate vector index has had other work.
     Swept {
         /// Whether the next sweep of the index is due already.
         is_late: bool,
@@ -85,6 +86,7 @@ pub(super) struct Schedule {
     removed: u64,
     compact_from: Option<Vec<u8>>,
     pub lists: ListWork,
+    pub text: Option<Box<TextWork>>,
 }
 
 impl Schedule {
@@ -189,10 +191,13 @@ impl Indexer {
         }
         let is_built = progress.unindexed.is_empty();
         drop(progress);
+        if !is_built && !std::mem::replace(&mut schedule.has_waited, true) {
+            self.shared.shards.wait_for_commits();
+        }
+        if definition.is_text() {
+            return self.maintain_text((definition, state), schedule, rules);
+        }
         if !is_built {
-            if !std::mem::replace(&mut schedule.has_waited, true) {
-                self.shared.shards.wait_for_commits();
-            }
             return self.build_some(definition, state, rules.rows_per_step).map(|()| IndexStep::Built);
         }
         if let Some(approximation) = definition.approximation() {

@@ -11,7 +11,7 @@
 //! - [`write`] adds entries to the batches of writes and streams.
 //! - [`lookup`] answers lookups, in the steps of [`pace`].
 //! - [`area`] says which rows a read covers, [`scan`] lists them, and [`values`] reads their indexed values.
-//! - [`vectors`] has the code that is specific to vector indexes.
+//! - [`vectors`] has the code that is specific to vector indexes, and [`text`] that for text indexes.
 //! - [`maintain`] schedules the background work: [`build`], [`sweep`], and deleting dropped indexes.
 //!
 //! Lock order: `Indexer::work`, the shards, `Shared::tables`, the progress of an index, its [`rewrites`].
@@ -29,6 +29,7 @@ mod scan;
 mod state;
 mod sweep;
 mod terms;
+mod text;
 mod values;
 mod vectors;
 mod write;
@@ -62,7 +63,7 @@ pub struct IndexSettings {
     pub sweep_changes_min: u64,
     /// Minimum interval between the regular sweeps of an index that has few changes or expiring values, in seconds.
     pub sweep_interval_min_s: u64,
-    /// Approximate maximum size of a vector index's block of codes, in bytes.
+    /// Approximate maximum size of a vector index's block of codes, in bytes. A page of a text index has an eighth of that.
     pub vector_block_bytes: usize,
 }
 

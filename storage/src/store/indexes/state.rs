@@ -40,7 +40,7 @@ pub(super) struct IndexState {
     pub changes: AtomicU64,
     /// Approximate number of rows that have vanished since then without a write of their own. Unlike changes, they never make a sweep late.
     pub vanished_rows: AtomicU64,
-    /// For an approximate vector index: the number of signs that it has vectors which are gone without leaving a mark.
+    /// For an approximate vector index or a text index: the number of signs that it lists values which are gone and have no mark.
     pub unmarked_changes: AtomicU64,
     /// For an approximate vector index: the searches that sample its recall, and the hashes of areas too large for an exact search.
     pub recall: Mutex<Recall>,
@@ -69,7 +69,7 @@ pub(super) struct Progress {
     pub live_entries: u64,
     /// When the last full sweep ended, in seconds since 1970. The first sweep sets this time even if it only sampled.
     pub fully_swept_s: Option<i64>,
-    /// The generations that may have marks. Only vector indexes use them.
+    /// The generations that may have marks. Only vector and text indexes use them.
     pub generations: Generations,
 }
 

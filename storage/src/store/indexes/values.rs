@@ -28,6 +28,8 @@ const PARTITION_ROWS_MAX: usize = 64;
 pub(super) struct Value<'a> {
     pub path: Option<&'a [u8]>,
     pub bytes: &'a [u8],
+    /// The write time of a cell; 0 for a key.
+    pub timestamp_us: i64,
     /// The value is alive before this time, in seconds since 1970.
     pub expires_s: i64,
 }
@@ -40,9 +42,12 @@ fn expires_s(expiry: Option<Expiry>) -> Option<i64> {
 pub(super) fn cells(row: &Row, column: ColumnId) -> impl Iterator<Item = Value<'_>> {
     let data = row.columns.binary_search_by_key(&column, |data| data.column).ok().map(|at| &row.columns[at]);
     data.into_iter().flat_map(|data| &data.cells).filter_map(|cell| match &cell.content {
-        CellContent::Live { value, expiry } => {
-            Some(Value { path: cell.path.as_deref(), bytes: value, expires_s: expires_s(*expiry)? })
-        }
+        CellContent::Live { value, expiry } => Some(Value {
+            path: cell.path.as_deref(),
+            bytes: value,
+            timestamp_us: cell.timestamp_us,
+            expires_s: expires_s(*expiry)?,
+        }),
         CellContent::Tombstone { .. } | CellContent::Counter { .. } => None,
     })
 }
@@ -109,12 +114,22 @@ impl<'a> Values<'a> {
             }
             Source::Clustering => {
                 if let Some(expires_s) = self.row(place)?.as_ref().and_then(row_expires_s) {
-                    found(Value { path: None, bytes: &place.key[key::partition_length(place.key)?..], expires_s });
+                    found(Value {
+                        path: None,
+                        bytes: &place.key[key::partition_length(place.key)?..],
+                        timestamp_us: 0,
+                        expires_s,
+                    });
                 }
             }
             Source::PartitionKey => {
                 if let Some(expires_s) = self.partition_expires_s(place.key, NEVER - 1)? {
-                    found(Value { path: None, bytes: &key::parse_engine_key(place.key)?.key, expires_s });
+                    found(Value {
+                        path: None,
+                        bytes: &key::parse_engine_key(place.key)?.key,
+                        timestamp_us: 0,
+                        expires_s,
+                    });
                 }
             }
         }
@@ -147,7 +162,7 @@ impl<'a> Values<'a> {
                 if let ContentView::Live { value, expiry } = cell.content
                     && let Some(expires_s) = expires_s(expiry).filter(|_| head.column == column)
                 {
-                    found(Value { path: cell.path, bytes: value, expires_s });
+                    found(Value { path: cell.path, bytes: value, timestamp_us: cell.timestamp_us, expires_s });
                 }
             }
             if head.column >= column {
@@ -189,6 +204,18 @@ impl<'a> Values<'a> {
                     is_found || now_s < value.expires_s && (key_matches.is_some() || matches(value.path, value.bytes));
             })?;
         }
+        Ok(is_found)
+    }
+
+    /// Whether a row or partition has a cell that is alive at `now_s` and passes a test.
+    pub fn has_cell(
+        &mut self,
+        place: Place<'_>,
+        now_s: i64,
+        passes: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<bool, StoreError> {
+        let mut is_found = false;
+        self.visit(place, &mut |value| is_found = is_found || now_s < value.expires_s && passes(value.bytes))?;
         Ok(is_found)
     }
 

@@ -208,7 +208,7 @@ fn streamed_partition(space: Space, key: &Bytes, value: &Bytes) -> Result<(usize
     Ok((parsed.prefix_length, partition))
 }
 
-/// Sends the entries for a write to `sink`, or the marks if it is a vector index. Returns the number of changes to
+/// Sends the entries for a write to `sink`, or the marks if it is a vector or text index. Returns the number of changes to
 /// count towards the next sweep.
 fn add(
     sink: &mut impl Sink,
@@ -217,7 +217,7 @@ fn add(
     prefix: &[u8],
     partition: &Partition,
 ) -> u64 {
-    match definition.is_vector {
+    match definition.has_marks() {
         true => add_marks(sink, definition, state, prefix, partition),
         false => add_entries(sink, definition, state, prefix, partition),
     }
@@ -265,7 +265,7 @@ fn add_entries(
     added + DELETION_CHANGES * deletions as u64
 }
 
-/// Marks the rows whose vector is written or deleted. Partition and range deletions add no marks: a sweep finds their
+/// Marks the rows whose value is written or deleted. Partition and range deletions add no marks: a sweep finds their
 /// rows by sampling.
 fn add_marks(
     sink: &mut impl Sink,
@@ -288,7 +288,7 @@ fn add_marks(
     match definition.source {
         Source::Column(column) => partition.rows.iter().for_each(|(clustering, row)| mark(clustering, row, column)),
         Source::StaticColumn(column) => partition.static_row.iter().for_each(|row| mark(&[], row, column)),
-        Source::Clustering | Source::PartitionKey => debug_assert!(false, "key columns have no vector indexes"),
+        Source::Clustering | Source::PartitionKey => debug_assert!(false, "key columns have no vector or text indexes"),
     }
     changes
 }

@@ -8,7 +8,7 @@ use starling_planted::Limit;
 
 use super::model::{Model, Window};
 use super::query::{Found, Output, Query, Row, Test};
-use super::table::{Cell, Column, Place, Table, row_cells};
+use super::table::{Cell, Column, Place, Table, row_cells, word_counts, words_of};
 use crate::limits::are_usual;
 
 /// Vectors whose nearness differs by less than this may come in either order: the server computes with 32 bits.
@@ -67,7 +67,8 @@ impl Check<'_> {
             Output::Rows | Output::Keys => self.check_scan(&found.rows, &verdicts, is_complete)?,
             Output::Count if is_complete => check_count(found.count, &verdicts)?,
             Output::Nearest(vector) if is_complete => self.check_nearest(&found.rows, &verdicts, vector)?,
-            Output::Count | Output::Nearest(_) => {}
+            Output::Ranked(mask) if is_complete => self.check_ranked(&found.rows, &verdicts, &words_of(mask))?,
+            Output::Count | Output::Nearest(_) | Output::Ranked(_) => {}
         }
         Ok(verdicts.iter().all(|(_, verdict)| *verdict != Verdict::Maybe))
     }
@@ -108,6 +109,12 @@ impl Check<'_> {
         match (self.passes(place, |cell| self.possible(place, cell)), self.query.output) {
             (Verdict::No, _) => Verdict::No,
             (passes, Output::Nearest(_)) => passes.min(self.has_value(place, (Column::Vector, 0))),
+            (passes, Output::Ranked(mask)) => {
+                let has_word = |body: &Option<i32>| {
+                    body.is_some_and(|body| word_counts(body, &words_of(mask)).0.iter().any(|count| *count > 0))
+                };
+                passes.min(Verdict::of(&self.possible(place, (Column::Body, 0)), has_word))
+            }
             (passes, _) => passes.min(self.exists(place)),
         }
     }
@@ -182,6 +189,42 @@ impl Check<'_> {
         });
         missing.map_or(Ok(()), |(place, _)| Err(format!("{place:?} is among the nearest rows, but is missing")))
     }
+
+    /// Checks that no row comes after a row that it outranks, and that no other row is certain to outrank a returned row.
+    fn check_ranked(&self, rows: &[Row], verdicts: &[(Place, Verdict)], words: &[&str]) -> Result<(), String> {
+        let (cell, mut bodies) = ((Column::Body, 0), Vec::new());
+        for (at, row) in rows.iter().enumerate() {
+            let has_word = |body: &i32| word_counts(*body, words).0.iter().any(|count| *count > 0);
+            let body = row
+                .cells
+                .get(&cell)
+                .copied()
+                .filter(has_word)
+                .ok_or_else(|| format!("{:?} has none of the words", row.place))?;
+            if bodies.iter().any(|earlier| outranks(body, *earlier, words))
+                || rows[..at].iter().any(|earlier| earlier.place == row.place)
+            {
+                return Err(format!("{:?} is out of order, or returned twice", row.place));
+            }
+            bodies.push(body);
+        }
+        let is_needed = |body: i32| {
+            self.query.limit != Some(rows.len()) || bodies.iter().any(|other| outranks(body, *other, words))
+        };
+        let missing = verdicts.iter().find(|(place, verdict)| {
+            *verdict == Verdict::Yes
+                && rows.iter().all(|row| row.place != *place)
+                && self.possible(*place, cell).into_iter().flatten().all(is_needed)
+        });
+        missing.map_or(Ok(()), |(place, _)| Err(format!("{place:?} is among the best rows, but is missing")))
+    }
+}
+
+/// Whether a body has a higher BM25 score than another one, whatever the statistics are: it has each word at least as often, is not
+/// longer, and differs in one of these.
+fn outranks(body: i32, other: i32, words: &[&str]) -> bool {
+    let (own, theirs) = (word_counts(body, words), word_counts(other, words));
+    own != theirs && own.1 <= theirs.1 && own.0.iter().zip(&theirs.0).all(|(own, theirs)| own >= theirs)
 }
 
 fn check_count(count: Option<i64>, verdicts: &[(Place, Verdict)]) -> Result<(), String> {

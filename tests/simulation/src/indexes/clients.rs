@@ -15,7 +15,6 @@ use super::ending::Ending;
 use super::model::{Model, Window};
 use super::profile::{Profile, draw_shape};
 use super::query::{Found, Output, Query};
-use super::table::PERMANENT_INDEXES;
 use super::write::Write;
 use crate::clients::{self, ClientOperation};
 use crate::ddl;
@@ -123,6 +122,7 @@ impl Indexes {
             self.totals.queries += 1;
             self.totals.exact_queries += u64::from(is_exact);
             self.totals.vector_searches += u64::from(matches!(query.output, Output::Nearest(_)));
+            self.totals.text_searches += u64::from(query.needs_text_index());
             self.totals.rows += found.rows.len() as u64;
         }
         Ok(false)
@@ -216,7 +216,7 @@ impl World {
     /// Creates an index that the coordinator does not know, or less often drops one that it knows.
     fn draw_index_change(&mut self, state: &Indexes, node: usize) -> Option<String> {
         let existing = self.index_names(node);
-        let mut indexes = state.profile.table.indexes().split_off(PERMANENT_INDEXES);
+        let mut indexes = state.profile.table.indexes().split_off(state.profile.table.permanent_indexes());
         let exists = |name: &str| existing.iter().any(|existing| existing == name);
         let drops = indexes.iter().all(|index| exists(index.name)) || self.random.one_in(3);
         // A query whose index is dropped while it runs fails, and no statement of a calm run may fail.

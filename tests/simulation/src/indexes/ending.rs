@@ -39,8 +39,8 @@ impl Ending {
     pub fn take_result(&mut self, reading: Reading, table: &Table) -> Result<(), String> {
         let Reading { query, found, .. } = reading;
         if self.stage == Stage::WithIndexes {
-            // A vector search needs its index, so only the model checks it.
-            if !matches!(query.output, Output::Nearest(_)) {
+            // A vector search or a text search needs its index, so only the model checks it.
+            if !matches!(query.output, Output::Nearest(_)) && !query.needs_text_index() {
                 self.results.push((query, found));
             }
             return Ok(());

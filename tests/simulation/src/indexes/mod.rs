@@ -29,6 +29,8 @@ pub struct Totals {
     pub exact_queries: u64,
     /// Vector searches that were answered.
     pub vector_searches: u64,
+    /// The queries among them that match or rank by words.
+    pub text_searches: u64,
     /// Lookups that replicas have answered from index entries, since their last start.
     pub lookups: u64,
     /// Vector searches that replicas have answered from their lists, since their last start.

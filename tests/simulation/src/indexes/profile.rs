@@ -3,7 +3,7 @@
 use starling_planted::Limit;
 use starling_storage::store::IndexSettings;
 
-use super::table::{PERMANENT_INDEXES, Table};
+use super::table::Table;
 use crate::focus::Focus;
 use crate::limits::draw_search_limits;
 use crate::random::Random;
@@ -52,8 +52,10 @@ impl Profile {
 
     fn drawn(random: &mut Random, options: &RunOptions) -> Self {
         let (is_calm, is_plain) = (options.is_calm, options.is_calm && options.plant.is_some());
+        let table = Table::drawn(random);
+        let has_body = table.has_body && options.plant.is_none() && options.focus.is_none();
         Profile {
-            table: Table { inserts_collections: !is_plain, ..Table::drawn(random) },
+            table: Table { inserts_collections: !is_plain, has_body, ..table },
             clients: if is_plain { 1 } else { random.between(3, 5) as usize },
             first_indexes: random.bits() | random.bits(),
             missed: if is_calm { 0 } else { random.pick(&[100, 500, 900]) },
@@ -81,7 +83,12 @@ impl Profile {
         let has_short_ttls = shape.clock_lead_s() == 0;
         let purges = has_short_ttls && shape.mix.as_ref().is_some_and(|mix| mix.purges);
         Profile {
-            table: Table { has_short_ttls, search: drawn.table.search.filter(|_| !shape.is_upgraded), ..drawn.table },
+            table: Table {
+                has_short_ttls,
+                search: drawn.table.search.filter(|_| !shape.is_upgraded),
+                has_body: drawn.table.has_body && !shape.is_upgraded,
+                ..drawn.table
+            },
             clients: random.between(1, 3) as usize,
             missed: if shape.replicas < 3 { drawn.missed / 20 } else { drawn.missed },
             gc_grace_s: if purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S },
@@ -91,7 +98,8 @@ impl Profile {
 
     /// The statements that create the table and its first indexes.
     pub fn setup(&self) -> Vec<String> {
-        let is_first = |number: usize| number < PERMANENT_INDEXES || (self.first_indexes >> number) & 1 == 1;
+        let is_first =
+            |number: usize| number < self.table.permanent_indexes() || (self.first_indexes >> number) & 1 == 1;
         let indexes = self.table.indexes().into_iter().enumerate().filter(|(number, _)| is_first(*number));
         [self.table.create(self.gc_grace_s)].into_iter().chain(indexes.map(|(_, index)| index.create)).collect()
     }

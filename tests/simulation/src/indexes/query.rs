@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::table::{
-    Cell, Column, ELEMENTS, GROUPS, Place, REGULAR, Table, VALUES, WORDS, below, int, partition, token,
+    BODIES, Cell, Column, ELEMENTS, GROUPS, Place, Table, VALUES, WORDS, below, int, partition, token, word_counts,
+    words_of,
 };
 use crate::random::Random;
 
@@ -34,6 +35,8 @@ pub enum Output {
     Count,
     /// All columns of the rows that are nearest to the vector with this number.
     Nearest(i32),
+    /// All columns of the rows that rank highest for the words with this mask.
+    Ranked(u8),
 }
 
 /// A query.
@@ -88,8 +91,16 @@ impl Query {
             let subject = subjects.remove(if table.has_split_rows { 0 } else { random.below(bound) as usize });
             predicates.push(draw_predicate(random, table, subject));
         }
+        if table.has_body && random.one_in(4) {
+            predicates.truncate(usize::from(names_partition) + random.below(2) as usize);
+            predicates.push(on_words(random));
+        }
         if is_nearest {
-            let (output, limit) = (Output::Nearest(Column::Vector.draw(random)), Some(random.pick(&[1, 2, 3, 8])));
+            let output = match table.has_body && random.one_in(2) {
+                true => Output::Ranked(random.between(1, 7) as u8),
+                false => Output::Nearest(Column::Vector.draw(random)),
+            };
+            let limit = Some(random.pick(&[1, 2, 3, 8]));
             return Query { predicates, output, limit, per_partition_limit: None, page_size: 100, is_reversed: false };
         }
         let output = random.pick(&[Output::Rows, Output::Rows, Output::Rows, Output::Keys, Output::Count]);
@@ -104,11 +115,15 @@ impl Query {
         }
     }
 
+    pub fn needs_text_index(&self) -> bool {
+        matches!(self.output, Output::Ranked(_)) || self.predicates.iter().any(|(cql, _)| cql.starts_with("body "))
+    }
+
     /// The selected columns outside the primary key.
     pub fn columns(&self, table: &Table) -> Vec<Column> {
         match self.output {
             Output::Keys | Output::Count => Vec::new(),
-            _ => REGULAR.into_iter().chain(table.has_clustering().then_some(Column::Static)).collect(),
+            _ => table.regular().iter().copied().chain(table.has_clustering().then_some(Column::Static)).collect(),
         }
     }
 
@@ -122,6 +137,9 @@ impl Query {
         }
         if let Output::Nearest(vector) = self.output {
             cql += &format!(" ORDER BY v ANN OF {}", Column::Vector.literal(vector));
+        }
+        if let Output::Ranked(mask) = self.output {
+            cql += &format!(" ORDER BY body BM25 OF '{}'", words_of(mask).join(" "));
         }
         if self.is_reversed {
             cql += if table.is_descending { " ORDER BY c ASC" } else { " ORDER BY c DESC" };
@@ -183,6 +201,12 @@ fn draw_predicate(random: &mut Random, table: &Table, subject: u64) -> (String, 
             (cql, Test::Rows(rows))
         }
     }
+}
+
+fn on_words(random: &mut Random) -> (String, Test) {
+    let words = words_of(random.pick(&[1, 2, 4, 3, 5, 7]));
+    let bodies = (0..BODIES.len() as i32).filter(|body| !word_counts(*body, &words).0.contains(&0)).collect();
+    (format!("body : '{}'", words.join(" ").to_uppercase()), Test::Cells(vec![(Column::Body, 0)], bodies))
 }
 
 fn on_number(random: &mut Random, column: Column) -> (String, Test) {

@@ -13,6 +13,20 @@ pub const ELEMENTS: i32 = 3;
 pub const GROUPS: i32 = 3;
 /// The values of the column `t`.
 pub const WORDS: [&str; 5] = ["ab", "abc", "b", "ba", "cab"];
+/// The words of the column `body`, and its values. The texts differ in their lengths, and in how often they have each word.
+pub const VOCABULARY: [&str; 3] = ["tea", "pot", "cup"];
+pub const BODIES: [&str; 10] = [
+    "tea",
+    "Tea, tea!",
+    "tea pot",
+    "pot",
+    "tea pot cup",
+    "tea tea pot",
+    "cup tea",
+    "the cup of tea",
+    "pot pot cup",
+    "...",
+];
 /// A vector is numbered by its place in a square of this side around the origin.
 const SIDE: i32 = 8;
 /// The number of different vectors.
@@ -29,10 +43,12 @@ pub enum Column {
     Vector,
     Set,
     Map,
+    /// Only a table with a text index has this column.
+    Body,
 }
 
-/// The regular columns, in the order in which queries select them.
-pub const REGULAR: [Column; 6] = [Column::A, Column::B, Column::Text, Column::Vector, Column::Set, Column::Map];
+const REGULAR: [Column; 7] =
+    [Column::A, Column::B, Column::Text, Column::Vector, Column::Set, Column::Map, Column::Body];
 
 /// A cell of a row: a column, and the element of a collection or 0.
 pub type Cell = (Column, i32);
@@ -48,6 +64,7 @@ impl Column {
             Column::Vector => "v",
             Column::Set => "tags",
             Column::Map => "m",
+            Column::Body => "body",
         }
     }
 
@@ -62,6 +79,7 @@ impl Column {
         let bound = match self {
             Column::Marker | Column::Set => 1,
             Column::Text => WORDS.len() as i32,
+            Column::Body => BODIES.len() as i32,
             Column::Vector => VECTORS,
             Column::Static | Column::A | Column::B | Column::Map => VALUES,
         };
@@ -72,6 +90,7 @@ impl Column {
     pub fn literal(self, value: i32) -> String {
         match self {
             Column::Text => format!("'{}'", WORDS[value as usize]),
+            Column::Body => format!("'{}'", BODIES[value as usize]),
             Column::Vector => format!("{:?}", vector(value)),
             _ => value.to_string(),
         }
@@ -84,6 +103,7 @@ impl Column {
         match self {
             Column::Marker | Column::Static | Column::A | Column::B => scalar(int(bytes)),
             Column::Text => scalar(WORDS.iter().position(|word| word.as_bytes() == &bytes[..]).map(|at| at as i32)),
+            Column::Body => scalar(BODIES.iter().position(|body| body.as_bytes() == &bytes[..]).map(|at| at as i32)),
             Column::Vector => {
                 scalar((0..VECTORS).find(|number| vector(*number).map(f32::to_be_bytes).as_flattened() == &bytes[..]))
             }
@@ -114,6 +134,18 @@ pub fn int(bytes: &[u8]) -> Option<i32> {
 /// The vector with this number. No vector is zero, because a zero vector has no cosine.
 fn vector(number: i32) -> [f32; 2] {
     [number % SIDE, number / SIDE].map(|coordinate| (coordinate - SIDE / 2) as f32 + 0.5)
+}
+
+/// How often the body with this number has each of these words, and the number of all its words.
+pub fn word_counts(body: i32, wanted: &[&str]) -> (Vec<usize>, usize) {
+    let text = BODIES[body as usize].to_lowercase();
+    let words = Vec::from_iter(text.split([' ', ',', '!', '.']).filter(|word| !word.is_empty()));
+    (wanted.iter().map(|wanted| words.iter().filter(|word| *word == wanted).count()).collect(), words.len())
+}
+
+/// The words of the vocabulary that have a bit in `mask`.
+pub fn words_of(mask: u8) -> Vec<&'static str> {
+    (0..).zip(VOCABULARY).filter(|(bit, _)| mask >> bit & 1 == 1).map(|(_, word)| word).collect()
 }
 
 /// The token of the partition `k`.
@@ -161,9 +193,6 @@ pub struct Index {
     pub create: String,
 }
 
-/// The number of indexes that are never dropped during the load: those on `a` and on the vector, for vector searches.
-pub const PERMANENT_INDEXES: usize = 2;
-
 /// The table of a seed.
 #[derive(Clone, Copy, Debug)]
 pub struct Table {
@@ -180,6 +209,8 @@ pub struct Table {
     pub has_short_ttls: bool,
     /// Whether all updates set one of the columns `a`, `b` and `v`, and all queries combine these columns.
     pub has_split_rows: bool,
+    /// Whether the table has the column `body`, with a text index. The previous release has no such indexes.
+    pub has_body: bool,
 }
 
 impl Table {
@@ -194,11 +225,22 @@ impl Table {
             inserts_collections: true,
             has_short_ttls: true,
             has_split_rows: false,
+            has_body: (random.clone().bits() >> 20).is_multiple_of(2),
         }
     }
 
     pub fn has_clustering(&self) -> bool {
         self.rows > 1
+    }
+
+    /// The regular columns, in the order in which queries select them.
+    pub fn regular(&self) -> &'static [Column] {
+        &REGULAR[..REGULAR.len() - usize::from(!self.has_body)]
+    }
+
+    /// The number of indexes that are never dropped during the load, because rankings need them.
+    pub fn permanent_indexes(&self) -> usize {
+        2 + usize::from(self.has_body)
     }
 
     pub fn create(&self, gc_grace_s: u32) -> String {
@@ -208,7 +250,8 @@ impl Table {
             true => format!("c int, s int static, PRIMARY KEY ((k, j), c)) WITH CLUSTERING ORDER BY (c {order}) AND"),
             false => "PRIMARY KEY ((k, j))) WITH".to_owned(),
         };
-        format!("CREATE TABLE sim.items ({columns}, {rest} gc_grace_seconds = {gc_grace_s}")
+        let body = if self.has_body { " body text," } else { "" };
+        format!("CREATE TABLE sim.items ({columns},{body} {rest} gc_grace_seconds = {gc_grace_s}")
     }
 
     /// The indexes that the table may have, in all three spellings. The permanent indexes come first.
@@ -238,7 +281,9 @@ impl Table {
             let custom = if class.is_empty() { "" } else { "CUSTOM " };
             Index { name, create: format!("CREATE {custom}INDEX IF NOT EXISTS {name} ON sim.items ({target}){class}") }
         };
-        always.into_iter().chain(wide).map(index).collect()
+        let text =
+            self.has_body.then_some(("by_body", "body", " USING 'sai' WITH OPTIONS = {'index_analyzer': 'standard'}"));
+        text.into_iter().chain(always).chain(wide).map(index).collect()
     }
 
     /// The rows of the partition `k`, in clustering order.

@@ -17,6 +17,7 @@ const TABLE: Table = Table {
     inserts_collections: true,
     has_short_ttls: true,
     has_split_rows: false,
+    has_body: true,
 };
 const NOW_S: i64 = EPOCH_US / 1_000_000;
 const WINDOW: Window = Window { began_us: 100, ended_us: 200, now_s: NOW_S, incarnations: (0, 0) };
@@ -92,4 +93,21 @@ fn a_vector_search_must_return_the_nearest_rows_in_order() {
     };
     assert!(allows(&[2, 1]));
     assert!(!allows(&[1, 2]) && !allows(&[2, 0]) && !allows(&[2]) && !allows(&[2, 2]));
+}
+
+#[test]
+fn a_ranking_must_return_the_best_rows_in_order() {
+    // 'Tea, tea!', 'tea pot' and 'the cup of tea', ranked by 'tea'.
+    let bodies = [1, 2, 7];
+    let model = model_of(&[0, 1, 2].map(|c| (c, Column::Body, bodies[c as usize], Outcome::Acknowledged)));
+    let (predicates, output) = (Vec::new(), Output::Ranked(1));
+    let query =
+        Query { predicates, output, limit: Some(2), per_partition_limit: None, page_size: 100, is_reversed: false };
+    let allows = |rows: &[i32]| {
+        let row = |c: &i32| Row { place: place(*c), cells: [((Column::Body, 0), bodies[*c as usize])].into() };
+        let check = Check { model: &model, table: &TABLE, query: &query, window: WINDOW };
+        check.run(&Found { rows: rows.iter().map(row).collect(), count: None }, true).is_ok()
+    };
+    assert!(allows(&[0, 1]));
+    assert!(!allows(&[1, 0]) && !allows(&[0, 2]) && !allows(&[0]) && !allows(&[0, 0]));
 }

@@ -1,6 +1,6 @@
 //! Draws writes: each is a CQL statement with its effects on single cells.
 
-use super::table::{Cell, Column, ELEMENTS, GROUPS, Place, REGULAR, Table, below, partition, row_cells};
+use super::table::{Cell, Column, ELEMENTS, GROUPS, Place, Table, below, partition, row_cells};
 use crate::random::Random;
 
 /// A cell gets a value, or with `None` a tombstone.
@@ -32,7 +32,7 @@ impl Write {
             10..=13 if table.has_clustering() => Write::update(random, table, static_row, &[Column::Static], ttl_s),
             14..=18 => Write::change_element(random, table, place, ttl_s),
             19 | 20 => {
-                let column = random.pick(&REGULAR);
+                let column = random.pick(table.regular());
                 let cql = format!("DELETE {} FROM sim.items WHERE {}", column.name(), table.key_of(place));
                 Write { cql, effects: column.cells().map(|cell| (place, cell, None)).collect(), ttl_s: 0 }
             }
@@ -44,12 +44,13 @@ impl Write {
                 Write::delete(&format!("{} AND c >= {low} AND c <= {high}", partition(place.k)), rows)
             }
             24 => Write::delete(&partition(place.k), table.rows_of(place.k).chain([static_row])),
+            25..=27 if table.has_body => Write::update(random, table, place, &[Column::Body], ttl_s),
             25..=31 => {
                 let column = random.pick(&[Column::A, Column::B, Column::Vector]);
                 Write::update(random, table, place, &[column], ttl_s)
             }
             _ => {
-                let mut columns = vec![random.pick(&REGULAR), random.pick(&REGULAR)];
+                let mut columns = vec![random.pick(table.regular()), random.pick(table.regular())];
                 columns.dedup();
                 Write::update(random, table, place, &columns, ttl_s)
             }
@@ -71,7 +72,7 @@ impl Write {
             names += ", c";
             values += &format!(", {c}");
         }
-        for column in REGULAR {
+        for &column in table.regular() {
             let is_collection = matches!(column, Column::Set | Column::Map);
             if !random.one_in(5) && (table.inserts_collections || !is_collection) {
                 names += &format!(", {}", column.name());

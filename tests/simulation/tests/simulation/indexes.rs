@@ -20,6 +20,7 @@ fn seeds_are_clean_and_busy() {
         ("queries", |report| report.indexes.unwrap().queries, 50.0),
         ("queries with one valid result", |report| report.indexes.unwrap().exact_queries, 30.0),
         ("vector searches", |report| report.indexes.unwrap().vector_searches, 8.0),
+        ("text searches", |report| report.indexes.unwrap().text_searches, 8.0),
         ("lookups in index entries", |report| report.indexes.unwrap().lookups, 300.0),
         ("searches in lists", |report| report.indexes.unwrap().approximations, 5.0),
         ("rows", |report| report.indexes.unwrap().rows, 100.0),

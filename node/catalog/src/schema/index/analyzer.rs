@@ -50,12 +50,12 @@ impl Analyzer {
 }
 
 /// Converts each character on its own, so that a prefix stays a prefix. For that, Greek's final sigma becomes a plain sigma.
-fn lower_case(text: &str) -> String {
+pub(super) fn lower_case(text: &str) -> String {
     text.chars().flat_map(char::to_lowercase).map(|letter| if letter == 'ς' { 'σ' } else { letter }).collect()
 }
 
 /// Replaces the characters that have an ASCII counterpart, and keeps the others.
-fn to_ascii(text: &str) -> String {
+pub(super) fn to_ascii(text: &str) -> String {
     let decomposer = DecomposingNormalizerBorrowed::new_nfkd();
     let is_accent = |part: &char| ('\u{300}'..='\u{36f}').contains(part);
     let mut folded = String::with_capacity(text.len());

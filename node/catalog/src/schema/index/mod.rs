@@ -8,6 +8,7 @@ pub(super) mod record;
 mod settings;
 mod target;
 mod terms;
+mod words;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use super::{Keyspace, Schema, Table};
 use settings::{SEARCH_OPTION, Settings};
 
 pub use analyzer::Analyzer;
+pub use words::WordAnalyzer;
 
 /// A secondary index on one column.
 #[derive(Clone, Debug, PartialEq)]
@@ -120,7 +122,17 @@ impl Index {
             || self.class == IndexClass::Sai && self.options.contains_key(SEARCH_OPTION)
     }
 
-    /// The analyser of a text index; `None` if the index compares values exactly.
+    /// The analyser of an index that lists words: one with the option `index_analyzer`, or with SASI's StandardAnalyzer.
+    pub fn word_analyzer(&self) -> Option<&Arc<WordAnalyzer>> {
+        self.settings.words.as_ref()
+    }
+
+    /// Whether this is a text index, which answers `:` and `BM25 OF`.
+    pub fn is_text(&self) -> bool {
+        self.class == IndexClass::Sai && self.target == IndexTarget::Value && self.settings.words.is_some()
+    }
+
+    /// The analyser of an index that converts text; `None` if the index compares values exactly, or [lists words](Index::word_analyzer).
     pub fn analyzer(&self) -> Option<&Analyzer> {
         self.settings.analyzer.as_ref()
     }

@@ -22,6 +22,9 @@ pub(in crate::schema) struct IndexRecord {
     /// A vector index without the option `search` is approximate only if it was created since format version 7.
     #[serde(with = "Since::<7>")]
     is_approximate: bool,
+    /// The version of the analyser that finds the index's words; 0 for other indexes.
+    #[serde(with = "Since::<8>")]
+    analyzer_version: u8,
 }
 
 impl IndexRecord {
@@ -34,16 +37,20 @@ impl IndexRecord {
             class_name: index.class_name.clone(),
             options: index.options.clone(),
             is_approximate: index.settings.search != VectorSearch::Exact,
+            analyzer_version: index.settings.analyzer_version(),
         }
     }
 
     /// The index of this record. Fails if the table lacks its column, or if its class or options are not valid.
     pub fn into_index(self, table: &Table) -> Result<Index, String> {
-        let IndexRecord { id, name, column, target, class_name, options, is_approximate } = self;
+        let IndexRecord { id, name, column, target, class_name, options, is_approximate, analyzer_version } = self;
         let column = table.column_by_id(ColumnId(column)).ok_or_else(|| format!("index {name} has no column"))?;
         let wrong = |error| format!("index {name}: {error}");
         let class = IndexClass::named(class_name.as_deref()).map_err(wrong)?;
         let mut settings = Settings::of(class, column, target, &options).map_err(wrong)?;
+        if analyzer_version != settings.analyzer_version() {
+            return Err(format!("index {name} needs version {analyzer_version} of its analyzer"));
+        }
         if !is_approximate {
             settings.search = VectorSearch::Exact;
         }

@@ -1,19 +1,21 @@
 //! Validates the options of an index, and derives its analyser, similarity function and mode from them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::index::Similarity;
 
-use super::{Analyzer, IndexClass, IndexTarget, SasiMode, VectorSearch};
+use super::words::{ANALYZER_OPTION, ANALYZER_VERSION};
+use super::{Analyzer, IndexClass, IndexTarget, SasiMode, VectorSearch, WordAnalyzer};
 use crate::schema::error::{config, invalid};
 use crate::schema::property::PropertyValue;
 use crate::schema::{Column, ColumnKind};
 
 type Options = BTreeMap<String, String>;
 
-const SAI_TEXT_OPTIONS: [&str; 3] = ["case_sensitive", "normalize", "ascii"];
+const SAI_TEXT_OPTIONS: [&str; 4] = ["case_sensitive", "normalize", "ascii", ANALYZER_OPTION];
 /// Chooses between exact and approximate vector search. Since format version 7.
 pub(super) const SEARCH_OPTION: &str = "search";
 const SAI_VECTOR_OPTIONS: [&str; 5] =
@@ -25,6 +27,7 @@ const SASI_ANALYZERS: &str = "org.apache.cassandra.index.sasi.analyzer.";
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Settings {
     pub analyzer: Option<Analyzer>,
+    pub words: Option<Arc<WordAnalyzer>>,
     pub similarity: Option<Similarity>,
     pub mode: Option<SasiMode>,
     /// `Exact` for an index that is not on a vector.
@@ -32,6 +35,10 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    pub fn analyzer_version(&self) -> u8 {
+        if self.words.is_some() { ANALYZER_VERSION } else { 0 }
+    }
+
     /// Interprets the options. This also runs when a stored schema is read, so it must keep accepting what a release has accepted.
     pub fn of(class: IndexClass, column: &Column, target: IndexTarget, options: &Options) -> Result<Self, CqlError> {
         match class {
@@ -55,6 +62,7 @@ fn sai(column: &Column, target: IndexTarget, options: &Options) -> Result<Settin
     }
     let cql_type = target.term_type(&column.cql_type);
     let analyzer = sai_analyzer(column, target, options)?;
+    let words = options.get(ANALYZER_OPTION).map(|option| WordAnalyzer::of_sai(option).map(Arc::new)).transpose()?;
     let has_blob_keys =
         target == IndexTarget::Entries && *IndexTarget::Keys.term_type(&column.cql_type) == CqlType::Blob;
     if *cql_type == CqlType::Blob || has_blob_keys {
@@ -71,7 +79,7 @@ fn sai(column: &Column, target: IndexTarget, options: &Options) -> Result<Settin
         _ => None,
     };
     let search = if similarity.is_some() { sai_search(options)? } else { VectorSearch::Exact };
-    Ok(Settings { analyzer, similarity, mode: None, search })
+    Ok(Settings { analyzer, words, similarity, mode: None, search })
 }
 
 fn sai_search(options: &Options) -> Result<VectorSearch, CqlError> {
@@ -90,6 +98,11 @@ fn sai_analyzer(column: &Column, target: IndexTarget, options: &Options) -> Resu
     given.retain(|name, _| SAI_TEXT_OPTIONS.contains(&name.as_str()));
     if given.is_empty() {
         return Ok(None);
+    }
+    if given.len() > 1 && given.contains_key(ANALYZER_OPTION) {
+        return Err(invalid(format!(
+            "The option {ANALYZER_OPTION} cannot be combined with case_sensitive, normalize or ascii. Use its filters lowercase and asciifolding"
+        )));
     }
     if column.kind.is_primary_key() {
         let given = PropertyValue::Map(given).to_cql();
@@ -153,7 +166,7 @@ fn sasi(column: &Column, options: &Options) -> Result<Settings, CqlError> {
     if matches!(column.kind, ColumnKind::PartitionKey(_)) {
         return Err(config("partition key columns are not yet supported by SASI"));
     }
-    let analyzer = sasi_analyzer(&column.cql_type, options)?;
+    let analysis = sasi_analyzer(&column.cql_type, options)?;
     let mode = match options.get("mode").map(|mode| mode.to_ascii_uppercase()).as_deref() {
         None | Some("PREFIX") => SasiMode::Prefix,
         Some("CONTAINS") => SasiMode::Contains,
@@ -163,7 +176,7 @@ fn sasi(column: &Column, options: &Options) -> Result<Settings, CqlError> {
         Some("SPARSE") => SasiMode::Sparse,
         Some(other) => return Err(config(format!("Incorrect index mode: {other}"))),
     };
-    Ok(Settings { analyzer, mode: Some(mode), ..Settings::default() })
+    Ok(Settings { mode: Some(mode), ..analysis })
 }
 
 /// A boolean option of SASI, for which every text but `true` means false.
@@ -171,7 +184,7 @@ fn sasi_flag(options: &Options, name: &str) -> Option<bool> {
     options.get(name).map(|text| text.eq_ignore_ascii_case("true"))
 }
 
-fn sasi_analyzer(cql_type: &CqlType, options: &Options) -> Result<Option<Analyzer>, CqlError> {
+fn sasi_analyzer(cql_type: &CqlType, options: &Options) -> Result<Settings, CqlError> {
     let class = options.get("analyzer_class");
     let name = match class {
         Some(class) => class.strip_prefix(SASI_ANALYZERS).unwrap_or_default(),
@@ -180,16 +193,15 @@ fn sasi_analyzer(cql_type: &CqlType, options: &Options) -> Result<Option<Analyze
     };
     let is_analyzed = sasi_flag(options, "analyzed").unwrap_or(class.is_some());
     let analyzer = match name {
-        "NoOpAnalyzer" => return Ok(None),
+        "NoOpAnalyzer" => return Ok(Settings::default()),
         "StandardAnalyzer" | "NonTokenizingAnalyzer" | "DelimiterAnalyzer" if !is_text(cql_type) => {
             return Err(config(format!("{name} does not support type {cql_type}")));
         }
-        "StandardAnalyzer" | "NonTokenizingAnalyzer" | "DelimiterAnalyzer" if !is_analyzed => return Ok(None),
+        "StandardAnalyzer" | "NonTokenizingAnalyzer" | "DelimiterAnalyzer" if !is_analyzed => {
+            return Ok(Settings::default());
+        }
         "StandardAnalyzer" => {
-            return Err(invalid(
-                "SASI's StandardAnalyzer (word splitting, stemming and stop words) is not supported: set analyzer_class to \
-                 its NonTokenizingAnalyzer or DelimiterAnalyzer",
-            ));
+            return Ok(Settings { words: Some(Arc::new(WordAnalyzer::of_sasi(options)?)), ..Settings::default() });
         }
         "NonTokenizingAnalyzer" => Analyzer { ignores_case: sasi_ignores_case(options)?, ..Analyzer::default() },
         "DelimiterAnalyzer" => {
@@ -202,7 +214,7 @@ fn sasi_analyzer(cql_type: &CqlType, options: &Options) -> Result<Option<Analyze
             return Err(config(format!("Invalid analyzer class option specified [{class}]")));
         }
     };
-    Ok((analyzer != Analyzer::default()).then_some(analyzer))
+    Ok(Settings { analyzer: (analyzer != Analyzer::default()).then_some(analyzer), ..Settings::default() })
 }
 
 fn sasi_ignores_case(options: &Options) -> Result<bool, CqlError> {

@@ -15,7 +15,7 @@ use starling_cql_lite::value::ValueError;
 use starling_storage::index::{Approximation, IndexDefinition, Source, Terms, UNKNOWN_TERM};
 use starling_storage::key::{self, ComponentSpec};
 
-use super::{Analyzer, Index, IndexTarget, VectorSearch};
+use super::{Analyzer, Index, IndexTarget, VectorSearch, WordAnalyzer};
 use crate::schema::{Column, ColumnKind, Table};
 
 impl Index {
@@ -42,7 +42,8 @@ impl Index {
             self.similarity().zip(self.vector_search()).filter(|(_, search)| *search != VectorSearch::Exact);
         let approximation = approximate
             .map(|(similarity, search)| Approximation { similarity, is_forced: search == VectorSearch::Approximate });
-        let terms = ColumnTerms { place, cql_type, can_grow, analyzer: self.analyzer().cloned(), approximation };
+        let (analyzer, words, is_text) = (self.analyzer().cloned(), self.word_analyzer().cloned(), self.is_text());
+        let terms = ColumnTerms { place, cql_type, can_grow, analyzer, words, is_text, approximation };
         IndexDefinition { id: self.id, source, terms: Arc::new(terms), is_vector }
     }
 
@@ -116,6 +117,8 @@ struct ColumnTerms {
     /// Whether ALTER TYPE can add fields to the values that this index has to encode.
     can_grow: bool,
     analyzer: Option<Analyzer>,
+    words: Option<Arc<WordAnalyzer>>,
+    is_text: bool,
 }
 
 impl Terms for ColumnTerms {
@@ -155,6 +158,10 @@ impl Terms for ColumnTerms {
     fn may_be_unknown(&self) -> bool {
         self.can_grow
     }
+
+    fn are_words(&self) -> bool {
+        self.is_text
+    }
 }
 
 impl ColumnTerms {
@@ -168,7 +175,9 @@ impl ColumnTerms {
 
     /// Reports the terms of a value that has the order-preserving encoding. For text, that encoding is the text itself.
     fn analyse(&self, ordered: &[u8], found: &mut dyn FnMut(&[u8])) {
-        if let Some(analyzer) = &self.analyzer
+        if let Some(words) = &self.words {
+            words.for_each_word(&String::from_utf8_lossy(ordered), |word| found(word.as_bytes()));
+        } else if let Some(analyzer) = &self.analyzer
             && let Ok(text) = std::str::from_utf8(ordered)
         {
             analyzer.split(text).for_each(|part| found(analyzer.fold(part).as_bytes()));

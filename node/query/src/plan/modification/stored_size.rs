@@ -70,10 +70,15 @@ fn data_bytes(partition: &Partition) -> usize {
 /// An estimate of the size of the entries that a mutation adds to an index.
 fn entries_bytes(table: &Table, index: &Index, partition: &Partition) -> usize {
     let splitter = index.analyzer().filter(|analyzer| analyzer.delimiter.is_some());
+    // A write to a text index adds one entry, whatever its text is.
+    let words = index.word_analyzer().filter(|_| !index.is_text());
     let of_value = |clustering: &[u8], parts: [&[u8]; 2]| {
-        let count: usize = splitter.map_or(1, |analyzer| {
+        let mut count: usize = splitter.map_or(1, |analyzer| {
             parts.iter().map(|part| analyzer.split(&String::from_utf8_lossy(part)).count()).sum()
         });
+        if let Some(analyzer) = words {
+            parts.iter().for_each(|part| analyzer.for_each_word(&String::from_utf8_lossy(part), |_| count += 1));
+        }
         let term_bytes = (parts[0].len() + parts[1].len()).min(count * TERM_BYTES_MAX);
         term_bytes + count * (ENTRY_BYTES + partition.key.len() + clustering.len())
     };

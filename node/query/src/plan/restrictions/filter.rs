@@ -7,7 +7,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
 use super::locate::order_bytes;
-use super::pattern::Pattern;
+use super::pattern::{Analysis, Pattern};
 use super::predicate::{Bound, Predicate, Wanted};
 use super::relation::{Condition, Restriction};
 use crate::plan::errors::invalid;
@@ -69,6 +69,22 @@ impl Filter {
             Predicate::Entry { key, value } => Test::Inside(Inside::Entry { key, value }),
         };
         Ok(Filter { columns: columns.clone(), test, is_negated: matches!(restriction.demand, Condition::Not(_)) })
+    }
+
+    /// For a filter by words: its column, whether a row needs "all" or "any" of the words, and the words.
+    pub fn words(&self) -> Option<(usize, &'static str, &[String])> {
+        let (Test::Text(pattern)
+        | Test::Inside(Inside::Value(Wanted::Text(pattern)) | Inside::Key(Wanted::Text(pattern)))) = &self.test
+        else {
+            return None;
+        };
+        let amount = match pattern.analysis {
+            Analysis::Tokens(_) => return None,
+            Analysis::AnyWord(_) => "any",
+            Analysis::AllWords(_) if self.is_negated => "not all",
+            Analysis::AllWords(_) => "all",
+        };
+        Some((*self.columns.first()?, amount, &pattern.texts))
     }
 
     /// Whether a row matches; `value` returns a column's value in wire format. Null never matches, not even a negation.

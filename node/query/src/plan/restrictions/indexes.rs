@@ -1,31 +1,66 @@
 //! Which index answers a restriction, and what it is asked.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use starling_catalog::schema::{Analyzer, Index, IndexTarget, Table};
+use starling_catalog::schema::name::quote_name;
+use starling_catalog::schema::{Index, IndexTarget, Table};
+use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
-use starling_storage::index::{IndexLookup, Lookup, TermRange};
+use starling_storage::index::{IndexLookup, Lookup, TermRange, TextQuestion};
 use starling_storage::key;
 
-use super::pattern::{Anchor, Pattern};
+use super::operand::AcceptedValues;
+use super::pattern::{Analysis, Anchor, Pattern};
 use super::predicate::{Bound, Predicate, Wanted};
 use super::relation::{Condition, Restriction};
+use crate::plan::errors::invalid;
 use crate::plan::names::TableInfo;
 
 /// The index of a column that answers a condition. An index with an analyser comes first, because it defines what the
 /// condition means.
 fn index_for<'a>(info: &'a TableInfo, column: usize, condition: &Condition) -> Option<&'a Index> {
     let indexes = info.table.indexes_on(info.column(column).id).map(|index| &**index);
-    indexes.filter(|index| answers(index, condition)).min_by_key(|index| index.analyzer().is_none())
+    indexes.filter(|index| answers(index, condition)).min_by_key(|index| (!index.is_text(), is_exact(index)))
 }
 
-/// As in Cassandra, ranges compare exact text, and so does equality if the analyser splits the text.
+fn is_exact(index: &Index) -> bool {
+    index.analyzer().is_none() && index.word_analyzer().is_none()
+}
+
+/// The text index of a column. `feature` names the part of the statement that needs it.
+pub(crate) fn text_index<'a>(info: &'a TableInfo, column: usize, feature: &str) -> Result<&'a Arc<Index>, CqlError> {
+    let (table, column) = (&info.table, info.column(column));
+    table.indexes_on(column.id).find(|index| index.is_text()).ok_or_else(|| {
+        let [keyspace, table, name] = [&table.keyspace, &table.name, &column.name].map(|name| quote_name(name));
+        invalid(match &column.cql_type {
+            CqlType::Text | CqlType::Ascii if column.kind.is_primary_key() => {
+                format!("{feature} cannot be used on the primary key column {name}")
+            }
+            CqlType::Text | CqlType::Ascii if info.view.is_some() || info.is_virtual || info.captured.is_some() => {
+                format!("{feature} needs a text index, and {keyspace}.{table} cannot have indexes")
+            }
+            CqlType::Text | CqlType::Ascii => format!(
+                "{feature} needs a text index: CREATE INDEX ON {keyspace}.{table} ({name}) USING 'sai' WITH OPTIONS = \
+                 {{'index_analyzer': 'standard'}}"
+            ),
+            other => format!("{feature} is only supported on text columns ({name} is a {other})"),
+        })
+    })
+}
+
+/// As in Cassandra, ranges compare exact text, and so does equality if a SASI analyser splits the text. On a text index, `=` means `:`.
 fn answers(index: &Index, condition: &Condition) -> bool {
     let has_values = matches!(index.target, IndexTarget::Value | IndexTarget::Full) && index.similarity().is_none();
     match condition {
+        Condition::Words(_) => index.is_text(),
+        _ if index.is_text() => matches!(condition, Condition::AcceptedValues(AcceptedValues::One(_))),
         Condition::AcceptedValues(_) => {
-            has_values && index.analyzer().is_none_or(|analyzer| analyzer.delimiter.is_none())
+            has_values
+                && index.word_analyzer().is_none()
+                && index.analyzer().is_none_or(|analyzer| analyzer.delimiter.is_none())
         }
-        Condition::Range { .. } => has_values && index.analyzer().is_none(),
+        Condition::Range { .. } => has_values && is_exact(index),
         Condition::Like(_) => has_values,
         Condition::Contains(_) => index.target == IndexTarget::Values,
         Condition::ContainsKey(_) => index.target == IndexTarget::Keys,
@@ -38,7 +73,7 @@ fn answers(index: &Index, condition: &Condition) -> bool {
 /// first column's index is asked.
 fn index_of<'a>(info: &'a TableInfo, restriction: &Restriction) -> Option<&'a Index> {
     let of_column = |&column: &usize| index_for(info, column, &restriction.demand);
-    let is_exact = |column: &usize| of_column(column).is_some_and(|index| index.analyzer().is_none());
+    let is_exact = |column: &usize| of_column(column).is_some_and(is_exact);
     let columns = &restriction.columns;
     columns.first().and_then(of_column).filter(|_| columns.len() == 1 || columns.iter().all(is_exact))
 }
@@ -49,9 +84,9 @@ pub(crate) fn is_indexed(info: &TableInfo, restriction: &Restriction) -> bool {
 }
 
 /// The analyser through which a filter compares text. It does not depend on the index that the read uses.
-pub(crate) fn analyzer_of<'a>(info: &'a TableInfo, restriction: &Restriction) -> Option<&'a Analyzer> {
+pub(crate) fn analyzer_of(info: &TableInfo, restriction: &Restriction) -> Option<Analysis> {
     let [column] = restriction.columns[..] else { return None };
-    index_for(info, column, restriction.demand.positive())?.analyzer()
+    Analysis::of(index_for(info, column, restriction.demand.positive())?)
 }
 
 /// Kinds of predicates, ordered by the number of rows that they usually match. The replicas probe the indexes in this order.
@@ -93,6 +128,9 @@ pub(crate) fn candidates(
             let range = term_range(index, table, lower, upper, restriction.columns.len() > 1);
             (breadth, Lookup::Ranges(range.into_iter().collect()))
         }
+        Predicate::Text(pattern) if index.is_text() => {
+            (Breadth::Element, TextQuestion::All(pattern.texts.iter().cloned().map(Bytes::from).collect()).lookup())
+        }
         Predicate::Text(pattern) => text_lookup(pattern),
         Predicate::Contains(wanted) => (Breadth::Element, element(wanted)),
         Predicate::ContainsKey(wanted) => (Breadth::MapKey, element(wanted)),
@@ -124,6 +162,11 @@ fn term_range(index: &Index, table: &Table, lower: &Bound, upper: &Bound, is_tup
 fn text_lookup(pattern: &Pattern) -> (Breadth, Lookup) {
     let texts = pattern.texts.iter().cloned();
     match (pattern.anchor, pattern.texts.as_slice()) {
+        // The entries of any one word find all rows. The longest word is probably the rarest.
+        (Anchor::Whole, _) if matches!(pattern.analysis, Analysis::AllWords(_)) => (
+            Breadth::OneValue,
+            Lookup::Ranges(texts.max_by_key(String::len).map(TermRange::only).into_iter().collect()),
+        ),
         (Anchor::Whole, all) => (values_breadth(all.len()), Lookup::Ranges(texts.map(TermRange::only).collect())),
         (Anchor::Start, _) => (Breadth::Prefix, Lookup::Ranges(texts.map(TermRange::with_prefix).collect())),
         (Anchor::End | Anchor::Anywhere, [text]) => (Breadth::Substring, Lookup::Containing(text.clone().into())),

@@ -1,7 +1,13 @@
-//! Patterns of LIKE. As in Cassandra, `%` is a wildcard only at the start and at the end, and `_` is an ordinary character.
+//! Patterns of LIKE, and of comparisons of analysed text.
+//!
+//! As in Cassandra, `%` is a wildcard only at the start and at the end, and `_` is an ordinary character.
 
-use starling_catalog::schema::Analyzer;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use starling_catalog::schema::{Analyzer, Index, IndexClass, WordAnalyzer};
 use starling_cql_lite::protocol::error::CqlError;
+use starling_storage::index::WORDS_MAX;
 
 use crate::plan::errors::invalid;
 
@@ -18,18 +24,53 @@ pub(crate) enum Anchor {
     Anywhere,
 }
 
-/// Analysed texts, of which one must be found in a token of the value.
+/// How the index of a column turns text into the tokens that are compared.
+#[derive(Clone, Debug)]
+pub(crate) enum Analysis {
+    Tokens(Analyzer),
+    /// A value matches if it has any word of the pattern, as in SASI.
+    AnyWord(Arc<WordAnalyzer>),
+    /// A value matches if it has all words of the pattern.
+    AllWords(Arc<WordAnalyzer>),
+}
+
+impl Analysis {
+    /// `None` if the index compares values exactly.
+    pub fn of(index: &Index) -> Option<Analysis> {
+        match index.word_analyzer().cloned() {
+            Some(words) if index.class == IndexClass::Sasi => Some(Analysis::AnyWord(words)),
+            Some(words) => Some(Analysis::AllWords(words)),
+            None => index.analyzer().cloned().map(Analysis::Tokens),
+        }
+    }
+}
+
+/// The words of a query's text, each with the number of times that it occurs.
+pub(crate) fn counted_words(analyzer: &WordAnalyzer, wire: &[u8]) -> Result<BTreeMap<String, u32>, CqlError> {
+    let mut words = BTreeMap::new();
+    analyzer.for_each_word(&String::from_utf8_lossy(wire), |word| {
+        if words.len() <= WORDS_MAX {
+            *words.entry(word.to_owned()).or_default() += 1;
+        }
+    });
+    if words.len() > WORDS_MAX {
+        return Err(invalid(format!("A text search cannot have more than {WORDS_MAX} different words")));
+    }
+    Ok(words)
+}
+
+/// Analysed texts that are sought in the tokens of a value. Without texts, no value matches.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     pub anchor: Anchor,
     /// Sorted and distinct.
     pub texts: Vec<String>,
-    analyzer: Analyzer,
+    pub analysis: Analysis,
 }
 
 impl Pattern {
     /// Parses the right-hand side of LIKE. If the analyser splits it, any of its tokens may match, as in SASI.
-    pub fn like(wire: &[u8], analyzer: Option<&Analyzer>) -> Result<Pattern, CqlError> {
+    pub fn like(wire: &[u8], analysis: Option<Analysis>) -> Result<Pattern, CqlError> {
         let (anchor, text) = match wire {
             [b'%', text @ .., b'%'] => (Anchor::Anywhere, text),
             [text @ .., b'%'] => (Anchor::Start, text),
@@ -39,25 +80,57 @@ impl Pattern {
         if text.is_empty() {
             return Err(invalid("LIKE value can't be empty."));
         }
-        Ok(Pattern::new(anchor, [text], analyzer.cloned().unwrap_or_default()))
+        Pattern::new(anchor, [text], analysis.unwrap_or(Analysis::Tokens(Analyzer::default())))
     }
 
-    /// The pattern that finds any of these texts.
-    pub fn new<'a>(anchor: Anchor, texts: impl IntoIterator<Item = &'a [u8]>, analyzer: Analyzer) -> Pattern {
-        let mut texts: Vec<String> =
-            texts.into_iter().flat_map(|text| analyzer.tokens(&String::from_utf8_lossy(text))).collect();
+    /// The pattern for the tokens of these texts.
+    pub fn new<'a>(
+        anchor: Anchor,
+        wanted: impl IntoIterator<Item = &'a [u8]>,
+        analysis: Analysis,
+    ) -> Result<Pattern, CqlError> {
+        let mut texts = Vec::new();
+        for text in wanted {
+            match &analysis {
+                Analysis::Tokens(analyzer) => texts.extend(analyzer.tokens(&String::from_utf8_lossy(text))),
+                Analysis::AnyWord(words) | Analysis::AllWords(words) => {
+                    texts.extend(counted_words(words, text)?.into_keys())
+                }
+            }
+        }
         texts.sort_unstable();
         texts.dedup();
-        Pattern { anchor, texts, analyzer }
+        Ok(Pattern { anchor, texts, analysis })
     }
 
     /// Whether a text in wire format matches.
     pub fn matches(&self, wire: &[u8]) -> bool {
-        self.analyzer.tokens(&String::from_utf8_lossy(wire)).iter().any(|token| match self.anchor {
-            Anchor::Whole => self.texts.binary_search(token).is_ok(),
+        let value = String::from_utf8_lossy(wire);
+        match &self.analysis {
+            Analysis::Tokens(analyzer) => analyzer.tokens(&value).iter().any(|token| self.is_in(token)),
+            Analysis::AnyWord(words) => {
+                let mut is_found = false;
+                words.for_each_word(&value, |word| is_found = is_found || self.is_in(word));
+                is_found
+            }
+            Analysis::AllWords(words) => {
+                let mut found = vec![false; self.texts.len()];
+                words.for_each_word(&value, |word| self.place_of(word).into_iter().for_each(|at| found[at] = true));
+                !found.is_empty() && !found.contains(&false)
+            }
+        }
+    }
+
+    fn place_of(&self, token: &str) -> Option<usize> {
+        self.texts.binary_search_by(|text| text.as_str().cmp(token)).ok()
+    }
+
+    fn is_in(&self, token: &str) -> bool {
+        match self.anchor {
+            Anchor::Whole => self.place_of(token).is_some(),
             Anchor::Start => self.texts.iter().any(|text| token.starts_with(text)),
             Anchor::End => self.texts.iter().any(|text| token.ends_with(text)),
             Anchor::Anywhere => self.texts.iter().any(|text| token.contains(text)),
-        })
+        }
     }
 }

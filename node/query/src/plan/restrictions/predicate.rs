@@ -2,12 +2,11 @@
 //! a value comes from a function such as `now()`.
 
 use bytes::Bytes;
-use starling_catalog::schema::Analyzer;
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::indexes::analyzer_of;
 use super::locate::{Use, alternatives, operand, required};
-use super::pattern::{Anchor, Pattern};
+use super::pattern::{Analysis, Anchor, Pattern};
 use super::relation::{Condition, End, Restriction};
 use crate::plan::expressions::term::Term;
 use crate::plan::names::TableInfo;
@@ -25,7 +24,7 @@ pub(crate) enum Predicate {
         lower: Bound,
         upper: Bound,
     },
-    /// LIKE, or equality of analysed text.
+    /// LIKE, `:`, or equality of analysed text.
     Text(Pattern),
     /// A list or set has such an element, or a map such a value.
     Contains(Wanted),
@@ -64,15 +63,20 @@ impl Predicate {
                 match analyzer {
                     Some(analyzer) => {
                         let texts = options.iter().flatten().map(|text| &text[..]);
-                        Predicate::Text(Pattern::new(Anchor::Whole, texts, analyzer.clone()))
+                        Predicate::Text(Pattern::new(Anchor::Whole, texts, analyzer)?)
                     }
                     None => Predicate::AnyOf(options),
                 }
             }
             Condition::Range { lower, upper } => Predicate::Range { lower: bound(lower)?, upper: bound(upper)? },
+            Condition::Words(term) => {
+                let analysis =
+                    analyzer.ok_or_else(|| CqlError::Server("words are sought without an analyzer".to_owned()))?;
+                Predicate::Text(Pattern::new(Anchor::Whole, [&value(term)?[..]], analysis)?)
+            }
             Condition::Like(term) => Predicate::Text(Pattern::like(&value(term)?, analyzer)?),
-            Condition::Contains(term) => Predicate::Contains(Wanted::new(value(term)?, analyzer)),
-            Condition::ContainsKey(term) => Predicate::ContainsKey(Wanted::new(value(term)?, analyzer)),
+            Condition::Contains(term) => Predicate::Contains(Wanted::new(value(term)?, analyzer)?),
+            Condition::ContainsKey(term) => Predicate::ContainsKey(Wanted::new(value(term)?, analyzer)?),
             Condition::Entry { key, value: term } => Predicate::Entry { key: value(key)?, value: value(term)? },
             Condition::Not(_) => return Err(CqlError::Server("a condition is negated twice".to_owned())),
         })
@@ -80,10 +84,10 @@ impl Predicate {
 }
 
 impl Wanted {
-    fn new(value: Bytes, analyzer: Option<&Analyzer>) -> Wanted {
-        match analyzer {
-            Some(analyzer) => Wanted::Text(Pattern::new(Anchor::Whole, [&value[..]], analyzer.clone())),
-            None => Wanted::Value(value),
+    fn new(value: Bytes, analysis: Option<Analysis>) -> Result<Wanted, CqlError> {
+        match analysis {
+            Some(analysis) => Pattern::new(Anchor::Whole, [&value[..]], analysis).map(Wanted::Text),
+            None => Ok(Wanted::Value(value)),
         }
     }
 }

@@ -5,6 +5,7 @@ use starling_cql_lite::ast::{self, Operator, RelationKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
+use super::indexes::text_index;
 use super::operand::{AcceptedValues, Operand, column_choice, tuple_choice, tuple_columns, tuple_operand};
 use crate::plan::errors::invalid;
 use crate::plan::expressions::composite::element_receiver;
@@ -46,6 +47,8 @@ pub(crate) enum Condition {
     },
     /// LIKE: a text matches this pattern.
     Like(Term),
+    /// `:`, which means that a text has all words of this text.
+    Words(Term),
     /// `!=`, NOT IN, NOT CONTAINS and NOT CONTAINS KEY: there is a value, and it does not meet this condition.
     Not(Box<Condition>),
 }
@@ -84,9 +87,9 @@ impl Restriction {
         matches!(self.demand.positive(), Condition::Contains(_) | Condition::ContainsKey(_) | Condition::Entry { .. })
     }
 
-    /// Whether the condition is a negation or LIKE. A column can have any number of these besides its other conditions.
+    /// Whether the condition is a negation, LIKE or `:`. A column can have any number of these besides its other conditions.
     pub fn stands_alone(&self) -> bool {
-        matches!(self.demand, Condition::Not(_) | Condition::Like(_))
+        matches!(self.demand, Condition::Not(_) | Condition::Like(_) | Condition::Words(_))
     }
 
     /// The values that `!=` or NOT IN excludes.
@@ -256,6 +259,10 @@ fn comparison(
 ) -> Result<(Vec<usize>, Condition), CqlError> {
     let info = terms.info;
     let index = info.find(column)?;
+    if let Some(text) = value.as_words() {
+        text_index(info, index, "The operator :")?;
+        return Ok((vec![index], Condition::Words(terms.prepare(text, &Receiver::column(info, index))?)));
+    }
     check_operator(info, index, operator)?;
     let name = &info.column(index).name;
     let demand = match (operator, info.column(index).cql_type.unfrozen()) {

@@ -77,7 +77,10 @@ impl Restrictions {
             .flat_map(|restriction| restriction.columns.iter().copied())
             .collect();
         if !matches!(purpose, Purpose::Select { .. }) && relations.columns.iter().any(Restriction::stands_alone) {
-            return Err(invalid(format!("!=, NOT and LIKE cannot be used in {} statements", purpose.name())));
+            let has_words =
+                relations.columns.iter().any(|restriction| matches!(restriction.demand, Condition::Words(_)));
+            let operators = if has_words { "The operator :" } else { "!=, NOT and LIKE" };
+            return Err(invalid(format!("{operators} cannot be used in {} statements", purpose.name())));
         }
         let mut sorted = Sorted::new(info, relations.columns);
         let mut filters = Vec::new();

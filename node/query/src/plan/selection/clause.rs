@@ -10,7 +10,7 @@ use super::cell_metadata::{CellMetadata, MetadataKind};
 use super::element_selector::{CollectionSelection, element_types, field_type, key_receiver};
 use super::selector::{Aggregate, ArithmeticSelector, Selector};
 use super::selector_type::{
-    argument_types, counts_rows, element_type_list, literal_elements, natural_type, takes_type,
+    argument_types, counts_rows, element_type_list, is_score, literal_elements, natural_type, takes_type,
 };
 use super::title::{term_title, type_title};
 use crate::plan::errors::{invalid, unsupported};
@@ -49,6 +49,8 @@ pub(crate) struct SelectClause {
     pub constants: Vec<Term>,
     /// Indices of the constants that are bounds of slices. Only these may be unset.
     pub slice_bounds: BTreeSet<usize>,
+    /// Indices of the constants that stand for `score()`. A ranking sets them for each row.
+    pub score_slots: Vec<usize>,
     /// Whether an expression reads write times or TTLs.
     pub reads_metadata: bool,
 }
@@ -392,6 +394,14 @@ impl SelectClause {
         let is_native = name.keyspace.as_ref().is_none_or(|keyspace| keyspace.name == "system");
         if counts_rows(name, arguments) {
             return self.count_rows(in_aggregate);
+        }
+        if is_score(name, arguments) {
+            self.score_slots.push(self.constants.len());
+            return Ok(Typed {
+                selector: self.constant(Term::Null),
+                cql_type: CqlType::Float,
+                name: "system.score()".to_owned(),
+            });
         }
         if let Some(kind) = AggregateKind::named(&plain).filter(|_| is_native) {
             let [argument] = arguments else {

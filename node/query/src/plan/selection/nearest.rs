@@ -2,20 +2,17 @@
 
 use bytes::Bytes;
 use starling_catalog::schema::VectorSearch;
-use starling_cql_lite::ast::{self, OrderingKind};
+use starling_cql_lite::ast;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_storage::index::{IndexId, IndexLookup, Lookup, Similarity, rank};
 
-use super::select::SelectPlan;
 use crate::plan::errors::invalid;
 use crate::plan::expressions::term::{Term, Terms};
+use crate::plan::names::TableInfo;
 use crate::plan::restrictions::locate::{Use, required};
 use crate::plan::values::Environment;
 use crate::plan::variables::Receiver;
-
-/// Maximum LIMIT of a vector search, as in Cassandra.
-const LIMIT_MAX: u32 = 1_000;
 
 /// A prepared `ORDER BY ... ANN OF`.
 #[derive(Clone, Debug)]
@@ -34,8 +31,6 @@ pub(crate) struct NearestOrder {
 pub(crate) struct NearestQuery {
     /// Index of the vector column in the table.
     pub column: usize,
-    /// LIMIT.
-    pub limit: u32,
     /// Asks the replicas for their nearest rows.
     pub lookup: IndexLookup,
     vector: Bytes,
@@ -43,26 +38,13 @@ pub(crate) struct NearestQuery {
 }
 
 impl NearestOrder {
-    /// Prepares the ORDER BY clause if it has ANN OF.
-    pub fn prepare(terms: &mut Terms<'_>, select: &ast::Select) -> Result<Option<NearestOrder>, CqlError> {
-        let is_plain =
-            |ordering: &&ast::Ordering| matches!(ordering.kind, OrderingKind::Ascending | OrderingKind::Descending);
-        let mut by_vector = select.order_by.iter().filter(|ordering| !is_plain(ordering));
-        let Some(ordering) = by_vector.next() else { return Ok(None) };
-        if by_vector.next().is_some() {
-            return Err(invalid("Cannot specify more than one ANN ordering"));
-        }
-        if select.order_by.len() > 1 {
-            return Err(invalid("ANN ordering does not support any other ordering"));
-        }
-        let OrderingKind::NearestTo(vector) = &ordering.kind else {
-            return Err(invalid("Descending ANN ordering is not supported"));
-        };
-        if select.distinct {
-            return Err(invalid("ORDER BY is not supported with SELECT DISTINCT"));
-        }
+    pub fn prepare(
+        terms: &mut Terms<'_>,
+        column: &ast::Identifier,
+        vector: &ast::Term,
+    ) -> Result<NearestOrder, CqlError> {
         let info = terms.info;
-        let column = info.find(&ordering.column)?;
+        let column = info.find(column)?;
         if !matches!(info.column(column).cql_type.unfrozen(), CqlType::Vector(element, _) if **element == CqlType::Float)
         {
             return Err(invalid("ANN ordering is only supported on float vector indexes"));
@@ -74,29 +56,11 @@ impl NearestOrder {
             return Err(invalid("ANN ordering by vector requires the column to be indexed"));
         };
         let vector = terms.prepare(vector, &Receiver::column(info, column))?;
-        Ok(Some(NearestOrder { column, vector, index, similarity, search }))
+        Ok(NearestOrder { column, vector, index, similarity, search })
     }
 
-    /// Binds the vector. Like Cassandra, it checks the rest of the statement only now, not at PREPARE.
-    pub fn bind(
-        &self,
-        plan: &SelectPlan,
-        environment: &Environment<'_>,
-        limit: Option<u32>,
-    ) -> Result<NearestQuery, CqlError> {
-        if plan.aggregates() {
-            return Err(invalid("Top-K queries can not be run with aggregation"));
-        }
-        if plan.per_partition_limit.is_some() {
-            return Err(invalid("Top-K queries do not support per-partition limits"));
-        }
-        let limit = limit.ok_or_else(|| invalid("Top-K queries must have a limit specified"))?;
-        if limit > LIMIT_MAX {
-            return Err(invalid(format!(
-                "Use of ANN OF in an ORDER BY clause requires a LIMIT that is not greater than {LIMIT_MAX}. LIMIT was {limit}"
-            )));
-        }
-        let vector = required(&self.vector, environment, &plan.info.column(self.column).name, Use::Filter)?;
+    pub fn bind(&self, info: &TableInfo, environment: &Environment<'_>) -> Result<NearestQuery, CqlError> {
+        let vector = required(&self.vector, environment, &info.column(self.column).name, Use::Filter)?;
         let mut floats = vector.as_chunks().0.iter().map(|bytes| f32::from_be_bytes(*bytes));
         if vector.is_empty() || !floats.clone().all(f32::is_finite) {
             return Err(invalid("The vector of ANN OF must consist of finite numbers"));
@@ -106,7 +70,7 @@ impl NearestOrder {
             return Err(invalid("Zero vectors cannot be indexed or queried with cosine similarity"));
         }
         let lookup = IndexLookup { index, lookup: Lookup::Nearest { vector: vector.clone(), similarity } };
-        Ok(NearestQuery { column, limit, lookup, vector, similarity })
+        Ok(NearestQuery { column, lookup, vector, similarity })
     }
 }
 

@@ -25,7 +25,7 @@ pub struct ReadOperation {
     /// The selected clustering slices; empty selects all rows.
     pub(crate) slices: Vec<Slice>,
     pub(crate) filters: Vec<Filter>,
-    /// The indexes to ask, and the order of a vector search; `None` for most reads.
+    /// The indexes to ask, and the order of a ranking; `None` for most reads.
     pub(crate) search: Option<Box<Search>>,
     pub(crate) constants: Vec<TermValue>,
     pub(crate) limit: Option<u32>,
@@ -126,7 +126,7 @@ impl ReadOperation {
 
     /// Whether the read has `ORDER BY ... ANN OF`.
     pub fn is_vector_search(&self) -> bool {
-        self.plan.nearest.is_some()
+        self.plan.ranking.as_ref().is_some_and(|ranking| ranking.nearest.is_some())
     }
 
     /// The partition's key, if the read concerns exactly one partition.
@@ -172,14 +172,14 @@ impl ReadOperation {
                  remove the ORDER BY or the IN and sort client side, or disable paging for this query",
             ));
         }
-        let (filters, search) = match (restrictions.filters.is_empty() || selects_nothing) && plan.nearest.is_none() {
+        let (filters, search) = match (restrictions.filters.is_empty() || selects_nothing) && plan.ranking.is_none() {
             true => (Vec::new(), None),
             false => search::bind(plan, environment, limit)?,
         };
         let constants = plan.clause.bind_constants(environment)?;
         let resume = match context.paging_state.as_deref() {
-            // A vector search has a single page.
-            Some(_) if plan.nearest.is_some() => return Err(paging::invalid_state()),
+            // A ranking has a single page.
+            Some(_) if plan.ranking.is_some() => return Err(paging::invalid_state()),
             Some(bytes) => Some(check_resume(PagingState::decode(bytes, info.table.table)?, &targets, limit)?),
             None => None,
         };

@@ -5,7 +5,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_planted::{Bug, is_planted};
 use starling_storage::index::{IndexLookup, PREDICATES_MAX};
 
-use super::nearest::NearestQuery;
+use super::ranking::RankingQuery;
 use super::select::SelectPlan;
 use crate::plan::restrictions::filter::Filter;
 use crate::plan::restrictions::indexes;
@@ -13,13 +13,13 @@ use crate::plan::restrictions::predicate::Predicate;
 use crate::plan::restrictions::relation::Restriction;
 use crate::plan::values::Environment;
 
-/// The index lookups of a read. It has a predicate or a vector.
+/// The index lookups of a read. It has a predicate or a ranking.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
     /// The filters that an index answers, the probably most selective first.
     pub predicates: Vec<IndexLookup>,
-    /// `ORDER BY ... ANN OF`.
-    pub nearest: Option<NearestQuery>,
+    /// `ORDER BY ... ANN OF` or `BM25 OF`.
+    pub ranking: Option<RankingQuery>,
     pub planning: Planning,
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn bind(
     }
     let predicates: Vec<IndexLookup> =
         choices.into_iter().take(PREDICATES_MAX).map(|((_, lookup), _)| lookup).collect();
-    let nearest = plan.nearest.as_ref().map(|nearest| nearest.bind(plan, environment, limit)).transpose()?;
-    let has_search = !predicates.is_empty() || nearest.is_some();
-    Ok((filters, has_search.then(|| Box::new(Search { predicates, nearest, planning: Planning::Coordinator }))))
+    let ranking = plan.ranking.as_ref().map(|ranking| ranking.bind(plan, environment, limit)).transpose()?;
+    let has_search = !predicates.is_empty() || ranking.is_some();
+    Ok((filters, has_search.then(|| Box::new(Search { predicates, ranking, planning: Planning::Coordinator }))))
 }

@@ -11,9 +11,9 @@ use super::clause::SelectClause;
 use super::column_mask::masks;
 use super::dropped_columns::DroppedColumns;
 use super::grouping::{Grouping, grouping};
-use super::nearest::NearestOrder;
 use super::needed_cells::NeededCells;
 use super::projection::Projection;
+use super::ranking::RankingOrder;
 use super::row::RowShape;
 use super::selector::Selector;
 use crate::plan::errors::invalid;
@@ -48,8 +48,8 @@ pub(crate) struct SelectPlan {
     pub reversed: bool,
     /// ORDER BY columns, if rows of several partitions have to be sorted.
     pub sort: Vec<SortColumn>,
-    /// `ORDER BY ... ANN OF`.
-    pub nearest: Option<NearestOrder>,
+    /// `ORDER BY ... ANN OF` or `BM25 OF`.
+    pub ranking: Option<RankingOrder>,
     /// Whether a row that passes the filters is aggregated or ranked, instead of becoming a result row at once.
     pub combines_rows: bool,
     /// ALLOW FILTERING.
@@ -72,7 +72,7 @@ pub(crate) struct SelectPlan {
     pub dropped_columns: DroppedColumns,
     /// The masks of the columns that are shown, by index of the column.
     pub masks: Vec<(usize, Selector)>,
-    /// Names of the masked columns in the WHERE clause and in `ORDER BY ... ANN OF`.
+    /// Names of the masked columns in the WHERE clause and in a ranking.
     pub masked_restrictions: Vec<String>,
 }
 
@@ -115,34 +115,37 @@ pub(crate) fn prepare(
     if select.distinct {
         check_distinct_relations(info, &relations)?;
     }
-    let nearest = NearestOrder::prepare(&mut terms, select)?;
-    let masked_restrictions = masked_restrictions(info, &relations, nearest.as_ref());
+    let ranking = RankingOrder::prepare(&mut terms, select)?;
+    let masked_restrictions = masked_restrictions(info, &relations, ranking.as_ref());
     let filtering = select.allow_filtering || filters_freely(info);
     let restrictions = Restrictions::new(info, relations, Purpose::Select { filtering })?;
     check_static_selection(info, select, &clause, &restrictions)?;
     if select.distinct {
         check_distinct(info, &clause, &restrictions)?;
     }
-    let (reversed, sort) = if nearest.is_some() { (false, Vec::new()) } else { ordering(info, select, &restrictions)? };
+    let (reversed, sort) = if ranking.is_some() { (false, Vec::new()) } else { ordering(info, select, &restrictions)? };
     if reversed && info.captured.is_some() {
         return Err(invalid(
             "Changes can be read only in ascending order. For the latest ones, start from last_sequence",
         ));
     }
     let grouping = grouping(&mut terms, &mut clause, select, &restrictions)?;
+    if ranking.is_none() && !clause.score_slots.is_empty() {
+        return Err(invalid("score() needs an ORDER BY with BM25 OF or ANN OF"));
+    }
     let limit = limit_term(&mut terms, select.limit.as_ref(), "[limit]")?;
     let per_partition_limit = limit_term(&mut terms, select.per_partition_limit.as_ref(), "[per_partition_limit]")?;
     check_per_partition_limit(select, grouping.is_none() && !clause.aggregates.is_empty())?;
     let masks = masks(&mut terms, &mut clause)?;
     let mut columns: Vec<usize> =
         restrictions.filters.iter().flat_map(|filter| filter.columns.iter().copied()).collect();
-    columns.extend(sort.iter().map(|sort| sort.column).chain(nearest.iter().map(|nearest| nearest.column)));
+    columns.extend(sort.iter().map(|sort| sort.column).chain(ranking.iter().flat_map(RankingOrder::columns)));
     if let Some(grouping) = &grouping {
         columns.extend(info.clustering.iter().take(grouping.clustering_columns));
     }
     let needed_cells = NeededCells::new(info, &clause, columns.iter().copied().chain(masks.iter().map(|mask| mask.0)));
     columns.extend(clause.read_columns());
-    let combines_rows = !clause.aggregates.is_empty() || grouping.is_some() || nearest.is_some();
+    let combines_rows = !clause.aggregates.is_empty() || grouping.is_some() || ranking.is_some();
     let is_plain = !combines_rows && sort.is_empty() && restrictions.filters.is_empty();
     Ok(SelectPlan {
         info: Arc::clone(info),
@@ -156,7 +159,7 @@ pub(crate) fn prepare(
         restrictions,
         reversed,
         sort,
-        nearest,
+        ranking,
         allows_filtering: select.allow_filtering,
         distinct: select.distinct,
         grouping,
@@ -175,12 +178,15 @@ fn check_per_partition_limit(select: &ast::Select, aggregates_all_rows: bool) ->
     }
 }
 
-/// The order of a vector search tells about a column's values, as a restriction does.
-fn masked_restrictions(info: &TableInfo, relations: &Relations, nearest: Option<&NearestOrder>) -> Vec<String> {
+/// The order of a ranking tells about a column's values, as a restriction does.
+fn masked_restrictions(info: &TableInfo, relations: &Relations, ranking: Option<&RankingOrder>) -> Vec<String> {
     let restricted = relations.columns.iter().flat_map(|restriction| &restriction.columns);
     let by_token = info.partition_key.iter().filter(|_| relations.token.is_some());
-    let columns =
-        restricted.chain(by_token).chain(nearest.map(|nearest| &nearest.column)).map(|&column| info.column(column));
+    let columns = restricted
+        .chain(by_token)
+        .copied()
+        .chain(ranking.into_iter().flat_map(RankingOrder::columns))
+        .map(|column| info.column(column));
     let mut names: Vec<String> =
         columns.filter(|column| column.mask.is_some()).map(|column| column.name.clone()).collect();
     names.dedup();

@@ -32,6 +32,7 @@ pub(crate) fn natural_type(terms: &mut Terms<'_>, selector: &ast::Selector) -> R
         SelectorKind::Term(term) => terms.natural_type(term)?,
         SelectorKind::CountAll | SelectorKind::MaxWriteTime(_) => Some(CqlType::BigInt),
         SelectorKind::Function { name, arguments } if counts_rows(name, arguments) => Some(CqlType::BigInt),
+        SelectorKind::Function { name, arguments } if is_score(name, arguments) => Some(CqlType::Float),
         SelectorKind::WriteTime(inner) => Some(per_cell(natural_type(terms, inner)?, CqlType::BigInt)),
         SelectorKind::Ttl(inner) => Some(per_cell(natural_type(terms, inner)?, CqlType::Int)),
         SelectorKind::Cast { type_name, .. } | SelectorKind::TypeHint { type_name, .. } => {
@@ -83,6 +84,12 @@ pub(crate) fn argument_types(
         types.push(if vector.is_some() { vector } else { natural_type(terms, argument)? });
     }
     Ok(types)
+}
+
+/// Whether a call is `score()`.
+pub(crate) fn is_score(name: &ast::QualifiedName, arguments: &[ast::Selector]) -> bool {
+    let is_native = name.keyspace.as_ref().is_none_or(|keyspace| keyspace.name == "system");
+    is_native && arguments.is_empty() && name.name.name.eq_ignore_ascii_case("score")
 }
 
 /// Whether a call means `count(*)`: `count_rows()`, or `count` of a constant.

@@ -20,3 +20,4 @@ mod table_roles;
 mod tables;
 mod user_types;
 mod views;
+mod words;

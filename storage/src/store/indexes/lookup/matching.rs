@@ -72,7 +72,9 @@ impl<'a> Matching<'a> {
             row_tests: RowTests::new(reading, std::iter::once(driver).chain(others.iter().copied())),
             others,
             nominations: Nominations::new(reading.command(), is_of_partitions),
-            density: Density::new(reading, &area, is_of_partitions),
+            // A scan would analyse the text of every row.
+            density: Density::new(reading, &area, is_of_partitions)
+                .filter(|_| !predicates.iter().any(Predicate::is_of_words)),
             area,
             rivals,
             unmatched_work: 0,
@@ -150,7 +152,11 @@ impl<'a> Matching<'a> {
 
     /// The answer. Each stale hit counts as a change of the index, so that its next sweep starts sooner.
     pub fn finish(self) -> ReadResult {
-        self.driver.index.state.changes.fetch_add(self.stale_hits, Ordering::Relaxed);
+        let state = &self.driver.index.state;
+        state.changes.fetch_add(self.stale_hits, Ordering::Relaxed);
+        if self.driver.is_of_words() {
+            state.unmarked_changes.fetch_add(self.stale_hits, Ordering::Relaxed);
+        }
         self.nominations.finish()
     }
 

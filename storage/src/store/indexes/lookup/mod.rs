@@ -1,7 +1,7 @@
 //! Answers a lookup with the keys of the rows that match on this replica.
 //!
 //! [`planner`] chooses the predicate whose index finds the rows, and [`matching`] tests and nominates these rows. The vector
-//! search is in [`super::vectors`].
+//! search is in [`super::vectors`], and the ranking by words in [`super::text`].
 
 mod density;
 mod matching;
@@ -28,7 +28,7 @@ use super::area::Area;
 use super::pace::{Pace, Steps};
 use super::state::{IndexState, Progress};
 use super::values::Values;
-use super::vectors;
+use super::{text, vectors};
 use crate::engine::Snapshot;
 use crate::format::FormatError;
 use crate::index::{IndexDefinition, IndexId, Lookup, LookupPath, Narrowing, SearchGoal};
@@ -211,6 +211,7 @@ async fn look_up(shared: Arc<Shared>, read: Arc<RangeRead>, mode: ReadMode) -> R
     }
     let predicates = question.predicates(&indexes, command, tokens)?;
     let (result, path): (ReadResult, LookupPath) = match indexes.get(predicates.len()) {
+        Some(index) if index.definition.is_text() => Box::pin(text::search(reading, index, &predicates)).await?,
         Some(index) => Box::pin(vectors::search(reading, index, &predicates)).await?,
         None => planner::find(reading, &predicates, tokens).await?,
     };
@@ -221,14 +222,22 @@ async fn look_up(shared: Arc<Shared>, read: Arc<RangeRead>, mode: ReadMode) -> R
     if let Some(index) = indexes.last().filter(|_| path == LookupPath::NearestLists) {
         index.state.recall.lock().note_search(&read);
     }
-    counter(&shared, path, &predicates).fetch_add(1, Ordering::Relaxed);
+    let is_text = indexes.get(predicates.len()).is_some_and(|index| index.definition.is_text());
+    counter(&shared, path, &predicates, is_text).fetch_add(1, Ordering::Relaxed);
     let ranges_read =
         if matches!(path, LookupPath::LeftToScan { .. } | LookupPath::TooMany) { 0 } else { tokens.len() };
     Ok(RangeAnswer { parts: vec![result.into()], ranges_read, path: Some(path) })
 }
 
-fn counter<'a>(Shared { stats, .. }: &'a Shared, path: LookupPath, predicates: &[Predicate<'_>]) -> &'a AtomicU64 {
+fn counter<'a>(
+    Shared { stats, .. }: &'a Shared,
+    path: LookupPath,
+    predicates: &[Predicate<'_>],
+    is_text: bool,
+) -> &'a AtomicU64 {
     match path {
+        LookupPath::AllRows if is_text => &stats.index_unbuilt_scans,
+        _ if is_text => &stats.index_lookups,
         LookupPath::Entries(_) | LookupPath::TooMany => &stats.index_lookups,
         LookupPath::TableScan(_) | LookupPath::LeftToScan { .. } => {
             match predicates.iter().any(|predicate| predicate.is_covered) {

@@ -10,6 +10,7 @@ use crate::key;
 use crate::store::StoreError;
 use crate::store::indexes::area::{Area, partition_of};
 use crate::store::indexes::scan::{Walker, Way};
+use crate::store::indexes::text::{ANALYSIS_COST, WordSet};
 use crate::store::indexes::values::{Place, Values, is_by_partition};
 
 pub(in crate::store::indexes) struct Predicate<'a> {
@@ -24,6 +25,10 @@ pub(in crate::store::indexes) struct Predicate<'a> {
 impl<'a> Predicate<'a> {
     pub fn new(number: usize, index: &'a OpenIndex, lookup: &Lookup, is_covered: bool) -> Result<Self, StoreError> {
         let wanted = match lookup {
+            _ if index.definition.is_text() => Wanted::Words {
+                words: WordSet::of(lookup)?,
+                marks: Box::new(Wanted::marks(&index.progress.generations)),
+            },
             Lookup::Ranges(ranges) => Wanted::ranges(ranges, index.definition.has_unknown_terms()),
             Lookup::Containing(part) => Wanted::containing(part),
             Lookup::Nearest { .. } => return Err(FormatError::Malformed("a vector is no predicate").into()),
@@ -34,6 +39,19 @@ impl<'a> Predicate<'a> {
     /// Whether the index points to whole partitions instead of rows.
     pub fn is_of_partitions(&self) -> bool {
         is_by_partition(self.index.definition.source)
+    }
+
+    pub fn is_of_words(&self) -> bool {
+        matches!(self.wanted, Wanted::Words { .. })
+    }
+
+    fn passes(&self, values: &mut Values<'_>, place: Place<'_>, now_s: i64) -> Result<bool, StoreError> {
+        match &self.wanted {
+            Wanted::Words { words, .. } => {
+                values.has_cell(place, now_s, &|text| words.matches(&*self.index.definition.terms, text))
+            }
+            terms => values.has_term(place, now_s, &|term| terms.contains(term)),
+        }
     }
 
     pub fn walk(&'a self, reading: Reading<'a>, area: &Area<'a>) -> Result<EntryWalk<'a>, StoreError> {
@@ -96,16 +114,15 @@ impl<'a> RowTests<'a> {
         let place = Place { key: place.key, stored: place.stored.or(fetched.as_deref()) };
         let (now_s, mut failed) = (self.reading.command().now_s, 0);
         for (at, RowTest { predicate, values, last }) in self.tests.iter_mut().enumerate() {
-            let is_wanted = |term: &[u8]| predicate.wanted.contains(term);
             let passes = if predicate.is_of_partitions() {
                 let prefix = &place.key[..key::partition_length(place.key)?];
                 if last.0 != prefix {
                     let partition = if prefix == place.key { place } else { Place::at(prefix) };
-                    *last = (prefix.to_vec(), values.has_term(partition, now_s, &is_wanted)?);
+                    *last = (prefix.to_vec(), predicate.passes(values, partition, now_s)?);
                 }
                 last.1
             } else {
-                values.has_term(place, now_s, &is_wanted)?
+                predicate.passes(values, place, now_s)?
             };
             failed |= u32::from(!passes) << predicate.number;
             if !passes && at == 0 {
@@ -115,9 +132,10 @@ impl<'a> RowTests<'a> {
         Ok(failed)
     }
 
-    /// Size of the keys and values that were read, in bytes.
+    /// Size of the keys and values that were read, in bytes. A text that was analysed counts several times.
     pub fn read_bytes(&self) -> usize {
-        self.tests.iter().map(|test| test.values.read_bytes).sum()
+        let cost = |test: &RowTest<'_>| if test.predicate.is_of_words() { ANALYSIS_COST } else { 1 };
+        self.tests.iter().map(|test| test.values.read_bytes * cost(test)).sum()
     }
 }
 

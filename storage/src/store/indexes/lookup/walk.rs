@@ -14,6 +14,7 @@ use crate::store::indexes::area::{Area, Location};
 use crate::store::indexes::keys::{self, IndexRef, TERM_BYTES_MAX};
 use crate::store::indexes::scan::{Walker, Way};
 use crate::store::indexes::state::KeyRange;
+use crate::store::indexes::text::WordWalk;
 
 /// Maximum size of the positions that a walk keeps, in bytes.
 const KEPT_BYTES_MAX: usize = 1 << 20;
@@ -105,6 +106,8 @@ pub(in crate::store::indexes) struct EntryWalk<'a> {
     /// The key ranges that are left to walk. The next one is the last.
     ranges: Vec<KeyRange>,
     buffer: Vec<u8>,
+    /// In a text index, the walk over the segments. It follows the walk over the marks.
+    segments: Option<Box<WordWalk<'a>>>,
 }
 
 impl<'a> EntryWalk<'a> {
@@ -114,6 +117,12 @@ impl<'a> EntryWalk<'a> {
         wanted: &'a Wanted,
         area: Area<'a>,
     ) -> Result<Self, StoreError> {
+        let (wanted, segments) = match wanted {
+            Wanted::Words { words, marks } => {
+                (&**marks, Some(Box::new(WordWalk::new(snapshot, index, words, area.clone())?)))
+            }
+            terms => (terms, None),
+        };
         let mut ranges = area.bounds().map_or_else(Vec::new, |_| wanted.entry_ranges(index));
         if let (Wanted::Ranges(_), Some((start, _))) = (wanted, area.bounds()) {
             ranges.iter_mut().for_each(|(first, _)| first.extend_from_slice(start));
@@ -123,10 +132,14 @@ impl<'a> EntryWalk<'a> {
         if !area.is_reversed {
             ranges.reverse();
         }
-        Ok(EntryWalk { wanted, area, walker, ranges, buffer: Vec::new() })
+        Ok(EntryWalk { wanted, area, walker, ranges, buffer: Vec::new(), segments })
     }
 
     pub fn has_ended(&self) -> bool {
+        self.has_passed_entries() && self.segments.as_ref().is_none_or(|segments| segments.has_ended())
+    }
+
+    fn has_passed_entries(&self) -> bool {
         self.ranges.is_empty() || self.walker.key().is_none()
     }
 
@@ -144,6 +157,11 @@ impl<'a> EntryWalk<'a> {
                 self.walker.skip_to(&self.buffer)?;
             }
             work += self.walker.take_work().max(1);
+        }
+        if work < work_max
+            && let Some(segments) = &mut self.segments
+        {
+            work += segments.advance(work_max - work, sink)?;
         }
         Ok(work)
     }

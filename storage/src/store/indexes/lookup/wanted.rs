@@ -6,6 +6,8 @@ use crate::index::{TermRange, UNKNOWN_TERM};
 use crate::key;
 use crate::store::indexes::keys::{IndexRef, TERM_BYTES_MAX};
 use crate::store::indexes::state::{KeyRange, merged};
+use crate::store::indexes::text::WordSet;
+use crate::store::indexes::vectors::Generations;
 
 /// With more terms than this, reading a row is cheaper than looking for its entries.
 const FEW_TERMS: usize = 2;
@@ -15,6 +17,11 @@ pub(in crate::store::indexes) enum Wanted {
     /// Ascending and disjoint ranges.
     Ranges(Vec<TermRange>),
     Containing(Box<Finder<'static>>),
+    /// Words in a text index. The entries of such an index are its marks, and any marked row may have the words.
+    Words {
+        words: WordSet,
+        marks: Box<Wanted>,
+    },
 }
 
 impl Wanted {
@@ -31,6 +38,11 @@ impl Wanted {
             overlaps
         });
         Wanted::Ranges(ranges)
+    }
+
+    /// The marks of these generations.
+    pub fn marks(generations: &Generations) -> Wanted {
+        Wanted::Ranges(generations.clone().map(|number| TermRange::only(number.to_be_bytes().to_vec())).collect())
     }
 
     /// The terms that contain `part`. The time of a test is linear in the length of the term.
@@ -51,13 +63,18 @@ impl Wanted {
                 ranges[..after].last().is_some_and(|range| range.contains(term))
             }
             Wanted::Containing(part) => part.find(term).is_some(),
+            Wanted::Words { marks, .. } => marks.contains(term),
         }
     }
 
-    /// Whether only single terms are wanted, as for `=` and IN.
+    /// Whether only single terms are wanted, as for `=`, IN and words.
     pub fn is_equality(&self) -> bool {
         let is_single = |range: &TermRange| range.end.as_ref().is_some_and(|end| strip_zero(end) == Some(&range.start));
-        matches!(self, Wanted::Ranges(ranges) if ranges.iter().all(is_single))
+        match self {
+            Wanted::Ranges(ranges) => ranges.iter().all(is_single),
+            Wanted::Containing(_) => false,
+            Wanted::Words { .. } => true,
+        }
     }
 
     /// The keys of the entries that may have a wanted term, ascending and disjoint.

@@ -1,4 +1,4 @@
-//! Applies the indexed predicates of a vector search on the replica.
+//! Applies the indexed predicates of a vector search or a ranking by words on the replica.
 //!
 //! If a predicate has few hits, the search scores only those rows. Otherwise it tests each promising row. While many rows fail that
 //! test, the filter walks on through the hits of one predicate. Once it has them all, a bitmap rules rows out without any read.
@@ -30,7 +30,7 @@ pub(super) fn selective_hits() -> usize {
     limit(Limit::SelectiveHits, SELECTIVE_HITS)
 }
 
-pub(super) struct Filter<'a> {
+pub(in crate::store::indexes) struct Filter<'a> {
     reading: Reading<'a>,
     predicates: Vec<&'a Predicate<'a>>,
     tests: RowTests<'a>,

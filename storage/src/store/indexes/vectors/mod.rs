@@ -24,6 +24,7 @@ mod rows;
 mod search;
 
 pub(super) use check::VectorCheck;
+pub(super) use filter::Filter;
 pub(super) use lists::ListWork;
 pub(super) use recall::{Recall, RecallSampler};
 pub(super) use search::search;
@@ -44,7 +45,7 @@ impl IndexRef {
     }
 }
 
-/// The mark for the vector of a row or partition, and the vector's expiry time. `None` if there is no vector.
+/// The mark for the value of a row or partition, and the value's expiry time. `None` if there is no value.
 pub(super) fn needed_mark(
     values: &mut Values<'_>,
     index: IndexRef,

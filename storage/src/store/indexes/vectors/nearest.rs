@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use super::filter::Filter;
 use crate::engine::Space;
-use crate::index::{Similarity, TermRange, rank};
+use crate::index::{Similarity, rank};
 use crate::model::ReadResult;
 use crate::store::StoreError;
 use crate::store::indexes::area::Area;
@@ -115,9 +115,7 @@ impl<'a> Nearest<'a> {
 
     /// Scores the marked rows of an area. With `has_budget`, it returns false once the search is over its budget.
     pub async fn by_marks(&mut self, area: &Area<'a>, has_budget: bool) -> Result<bool, StoreError> {
-        let terms =
-            self.index.progress.generations.clone().map(|number| TermRange::only(number.to_be_bytes().to_vec()));
-        let wanted = Wanted::Ranges(terms.collect());
+        let wanted = Wanted::marks(&self.index.progress.generations);
         let mut walk = EntryWalk::new(self.reading.snapshot, self.index.state.index, &wanted, area.clone())?;
         let (mut marks, gone) = (Vec::<Vec<u8>>::new(), self.gone);
         while !(walk.has_ended() || has_budget && self.is_over_budget()) {

@@ -173,6 +173,21 @@ fn filtered_vector_searches() {
     .check();
 }
 
+/// Every row has the common word, so a search may not read all its postings.
+#[test]
+fn text_searches() {
+    Case {
+        schema: &[TABLE, "CREATE INDEX ON sim.t (body) USING 'sai' WITH OPTIONS = {'index_analyzer': 'standard'}"],
+        load: &["INSERT INTO sim.t (k, body) VALUES ($k, 'common w$k')"],
+        change: &[
+            "SELECT k FROM sim.t WHERE body : 'common w$k'",
+            "SELECT k FROM sim.t ORDER BY body BM25 OF 'w$k' LIMIT 3",
+            "UPDATE sim.t SET body = 'common w$new' WHERE k = $k",
+        ],
+    }
+    .check();
+}
+
 #[test]
 fn a_view_whose_keys_change() {
     Case { schema: &[TABLE, VIEW], change: &[UPDATE, "SELECT k FROM sim.by_v WHERE v = $new"], ..PLAIN }.check();

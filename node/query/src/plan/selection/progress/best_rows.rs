@@ -1,4 +1,4 @@
-//! The best rows that a vector search has found so far.
+//! The best rows that a ranking has found so far.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,17 +63,17 @@ impl BestRows {
         check_size(self.size_bytes)
     }
 
-    /// The rows, the nearest first.
-    pub fn rows(&self) -> impl Iterator<Item = &RowValues> {
-        self.rows.values().map(|(values, _)| values)
+    /// The rows with their ranks, the best first.
+    pub fn rows(&self) -> impl Iterator<Item = (i64, &Position, &RowValues)> {
+        self.rows.iter().map(|((Reverse(rank), position), (values, _))| (*rank, position, values))
     }
 }
 
-/// A vector search has a single page, so its rows have the limit of a result without paging.
+/// A ranking has a single page, so its rows have the limit of a result without paging.
 pub(super) fn check_size(size_bytes: usize) -> Result<(), CqlError> {
     if size_bytes > UNPAGED_BYTES_MAX {
         return Err(invalid(format!(
-            "The rows of a vector search are larger than {UNPAGED_BYTES_MAX} bytes: lower the LIMIT or select fewer columns"
+            "The rows of a vector search or text search are larger than {UNPAGED_BYTES_MAX} bytes: lower the LIMIT or select fewer columns"
         )));
     }
     Ok(())

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_planted::{Bug, Limit, is_planted};
 use starling_ring::Token;
-use starling_storage::index::{IndexLookup, Narrowing, Redirect, Search, SearchGoal};
+use starling_storage::index::{IndexLookup, Narrowing, PREDICATES_MAX, Redirect, Search, SearchGoal};
 use starling_storage::key;
 use starling_storage::model::{Position, ReadCommand, ReadResult, ReadTarget, Slice};
 use starling_storage::packed::PackedRead;
 
 use super::listing::{Listing, candidates};
-use super::vector_search::VectorSearch;
+use super::ranked::RankedSearch;
 use super::{FETCH_ROWS, ReadProgress, State};
 use crate::plan::selection::read::ReadOperation;
 use crate::plan::selection::search::Planning;
@@ -25,7 +25,7 @@ const GROWTH: u32 = 4;
 /// Number of rows of a named partition that each page reads and filters before it asks the index.
 const FILTERED_ROWS: u32 = 200;
 
-/// The state of a read by index or of a vector search.
+/// The state of a read by index or of a ranking.
 #[derive(Debug)]
 pub(super) struct SearchProgress {
     /// The filters that an index answers.
@@ -41,7 +41,7 @@ pub(super) struct SearchProgress {
     filtered_target: Option<usize>,
     /// The candidates that the next command reads.
     pub listing: Option<Listing>,
-    pub vectors: Option<VectorSearch>,
+    pub ranked: Option<RankedSearch>,
 }
 
 impl ReadOperation {
@@ -60,15 +60,15 @@ impl ReadProgress {
     pub(super) fn begin_search(&mut self) {
         let Some(search) = self.operation.search.take() else { return };
         let (operation, planning, mut predicates) = (&self.operation, search.planning, search.predicates);
-        let needs_planning = !operation.is_scan() && (operation.plan.reversed || search.nearest.is_some());
+        let needs_planning = !operation.is_scan() && (operation.plan.reversed || search.ranking.is_some());
         if planning == Planning::Nobody || planning == Planning::Coordinator && needs_planning {
             predicates.clear();
         }
         let wanted = self.limit_left.into_iter().chain(operation.page_size).min();
         let most = starling_planted::limit(Limit::AnswerRows, FETCH_ROWS);
         let batch = wanted.filter(|_| !operation.plan.combines_rows).unwrap_or(most).clamp(1, most);
-        let vectors = search.nearest.map(|query| VectorSearch::new(query, operation, predicates.len(), planning));
-        self.search = (vectors.is_some() || !predicates.is_empty()).then(|| {
+        let ranked = search.ranking.map(|query| RankedSearch::new(query, operation, predicates.len(), planning));
+        self.search = (ranked.is_some() || !predicates.is_empty()).then(|| {
             let (driver, filtered_target, listing) = (None, None, None);
             Box::new(SearchProgress {
                 predicates,
@@ -78,7 +78,7 @@ impl ReadProgress {
                 scanned_rows: 0,
                 filtered_target,
                 listing,
-                vectors,
+                ranked,
             })
         });
     }
@@ -92,9 +92,10 @@ impl ReadProgress {
             command.row_limit = search.batch.max(listing.count.saturating_add(1));
             return Some(command);
         }
-        let (goal, row_limit) = match search.vectors.as_ref().and_then(VectorSearch::question) {
+        let mut predicates = search.predicates();
+        let (goal, row_limit) = match search.ranked.as_ref().and_then(RankedSearch::question) {
             Some(question) => question,
-            None if search.predicates.is_empty() => return Some(command),
+            None if predicates.is_empty() => return Some(command),
             None if search.scanned_rows > 0 => return Some(ReadCommand { row_limit: search.scanned_rows, ..command }),
             None if !command.is_scan() && search.filtered_target != Some(self.target) => {
                 return Some(ReadCommand { row_limit: FILTERED_ROWS, ..command });
@@ -108,10 +109,10 @@ impl ReadProgress {
         }
         let narrowing = if search.planning == Planning::Coordinator {
             let IndexLookup { index, lookup } =
-                if let SearchGoal::Nearest(nearest) = goal { nearest } else { search.predicates.first()?.clone() };
+                if let SearchGoal::Nearest(nearest) = goal { nearest } else { predicates.drain(..).next()? };
             Narrowing::Candidates { index, lookup }
         } else {
-            Narrowing::Search(Search { predicates: search.predicates.clone(), goal, partition, driver: search.driver })
+            Narrowing::Search(Search { predicates, goal, partition, driver: search.driver })
         };
         Some(ReadCommand { narrowing: Some(Arc::new(narrowing)), row_limit, ..command })
     }
@@ -122,7 +123,7 @@ impl ReadProgress {
         let Some(search) = self.search.as_deref_mut() else { return };
         match redirect {
             Redirect::UseDriver(driver) => search.driver = Some(driver),
-            Redirect::TooMany => search.vectors.iter_mut().for_each(VectorSearch::ask),
+            Redirect::TooMany => search.ranked.iter_mut().for_each(RankedSearch::ask),
             Redirect::Scan { rows_per_match } => {
                 // A quarter more than the estimate, so that one scan usually fills the page.
                 let rows = search.batch.saturating_mul(rows_per_match).saturating_add(search.batch / 4);
@@ -140,9 +141,9 @@ impl ReadProgress {
                 search.grow();
             }
             self.feed_listed(listing, read, covered_to)?;
-        } else if let Some(vectors) = search.vectors.as_mut().filter(|vectors| vectors.question().is_some()) {
+        } else if let Some(ranked) = search.ranked.as_mut().filter(|ranked| ranked.question().is_some()) {
             let place = (self.target, self.scan_start, covered_to);
-            if let Some(few) = vectors.feed(read.into_result(), place) {
+            if let Some(few) = ranked.feed(read.into_result(), place, &self.operation)? {
                 self.feed_candidates(few, covered_to)?;
             }
         } else if search.scanned_rows > 0 {
@@ -152,14 +153,14 @@ impl ReadProgress {
                 search.grow();
             }
             self.feed_rows(read, covered_to)?;
-        } else if search.predicates.is_empty()
+        } else if search.predicates().is_empty()
             || !is_scan && search.filtered_target.replace(self.target) != Some(self.target)
         {
             self.feed_rows(read, covered_to)?;
         } else {
             self.feed_candidates(read.into_result(), covered_to)?;
         }
-        self.continue_vector_search()
+        self.continue_ranking()
     }
 
     /// Takes the candidates of the filters.
@@ -223,6 +224,17 @@ fn ends_slices(position: &Position, slices: &[Slice]) -> bool {
 }
 
 impl SearchProgress {
+    /// The predicates of the next lookup.
+    fn predicates(&self) -> Vec<IndexLookup> {
+        let ranked = self.ranked.as_ref().filter(|_| matches!(self.planning, Planning::Replicas { .. }));
+        self.predicates.iter().cloned().chain(ranked.and_then(RankedSearch::predicate)).take(PREDICATES_MAX).collect()
+    }
+
+    /// Forgets what the search has learned of its lookups, because the next ranking has other predicates.
+    pub fn restart(&mut self) {
+        (self.driver, self.scanned_rows, self.filtered_target) = (None, 0, None);
+    }
+
     fn grow(&mut self) {
         self.batch = self.batch.saturating_mul(GROWTH).min(FETCH_ROWS);
     }

@@ -11,7 +11,7 @@ use starling_storage::model::{Partition, Position, ReadCommand, ReadTarget, Row,
 #[derive(Clone, Debug)]
 pub(super) struct Candidate {
     pub position: Position,
-    /// The highest rank that a replica has given the row's vector.
+    /// The highest rank that a replica has given the row.
     pub rank: i64,
 }
 

@@ -2,10 +2,11 @@
 //! page. It does no input or output itself.
 
 mod best_rows;
+mod fusion;
 mod indexed;
 mod listing;
 mod one_answer;
-mod vector_search;
+mod ranked;
 mod view;
 mod walk;
 
@@ -65,7 +66,7 @@ pub struct ReadProgress {
     /// Whether a replica has returned a row that exists only in dropped columns. Replicas count such rows, so they are
     /// no longer given the statement's limits.
     has_hidden_rows: bool,
-    /// The state of a read by index or of a vector search.
+    /// The state of a read by index or of a ranking.
     search: Option<Box<SearchProgress>>,
     /// Set if the replicas do not store the rows that the statement reads.
     derived: Option<Box<Derived>>,
@@ -112,7 +113,7 @@ struct Current {
     taken: u32,
     /// Whether it has a live row.
     has_rows: bool,
-    /// Whether its further rows cannot be among the best of a vector search, because they share its static vector.
+    /// Whether its further rows cannot be among the best of a ranking, because they share its static value.
     is_outranked: bool,
     /// Its static row, while no live row has been found: the static columns then form a result row when the partition
     /// ends.
@@ -186,7 +187,7 @@ impl ReadProgress {
     /// Whether the read needs all rows, whatever they are.
     pub fn reads_to_end(&self) -> bool {
         let ReadOperation { plan, limit, page_size, .. } = &self.operation;
-        plan.nearest.is_some() || plan.aggregates() && plan.grouping.is_none() || limit.is_none() && page_size.is_none()
+        plan.ranking.is_some() || plan.aggregates() && plan.grouping.is_none() || limit.is_none() && page_size.is_none()
     }
 
     /// The next command; `None` once the page is complete.

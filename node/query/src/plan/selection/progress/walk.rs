@@ -146,7 +146,7 @@ impl ReadProgress {
         }
         let plan = &self.operation.plan;
         if plan.combines_rows {
-            return if plan.nearest.is_some() { self.rank(partition, row) } else { self.aggregate(partition, row) };
+            return if plan.ranking.is_some() { self.rank(partition, row) } else { self.aggregate(partition, row) };
         }
         self.output.push(&self.operation, &self.values)?;
         self.count_row(partition, row.map(|row| row.clustering))

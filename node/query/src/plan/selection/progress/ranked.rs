@@ -1,0 +1,283 @@
+//! Ranks rows by their vectors or by their words, in all token ranges at once, or in one named partition after the other.
+//!
+//! In a round, each replica nominates its `n` best rows. The candidates are read at the consistency level, filtered and
+//! scored again, the most promising first. A row that nobody has nominated ranks at most as high as the `n`th candidate, because
+//! the replica with its newest value would have nominated it otherwise. So the search is finished once the last of the best rows
+//! has at least that rank. Until then, the next round asks for more.
+//!
+//! If few rows match the filters, it is cheaper to read all of them and keep the best.
+//!
+//! A ranking by words first asks for statistics, from which its formula follows. A hybrid search runs both rankings, one after the other.
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+use starling_catalog::schema::{ColumnKind, VectorSearch};
+use starling_cql_lite::protocol::error::CqlError;
+use starling_planted::{Bug, Limit, is_planted, limit};
+use starling_ring::Token;
+use starling_storage::index::{IndexLookup, SearchGoal, rank};
+use starling_storage::live::LiveRow;
+use starling_storage::model::{Partition, Position, ReadResult, ReadTarget};
+
+use super::best_rows::{BestRows, check_size};
+use super::fusion::{FUSED_ROWS_MIN, fuse};
+use super::listing::{Candidate, Listing, candidates};
+use super::{Next, ReadProgress, State};
+use crate::plan::selection::ranking::{Criterion, RankingQuery};
+use crate::plan::selection::read::ReadOperation;
+use crate::plan::selection::search::Planning;
+use crate::plan::values::TermValue;
+
+/// An indexed filter counts as selective if it has at most so many candidates.
+const SELECTIVE_ROWS: u32 = 1_000;
+/// Number of rounds per range, after which the search reads all matching rows. Each round searches the range anew.
+const ROUNDS_MAX: u32 = 3;
+/// Factor by which the number of candidates grows from round to round.
+const GROWTH: u32 = 4;
+/// Maximum number of candidates that a replica is asked for.
+const CANDIDATES_MAX: u32 = 8_000;
+
+/// The state of a ranking.
+#[derive(Debug)]
+pub(super) struct RankedSearch {
+    criterion: Criterion,
+    /// Number of rows that this ranking has to find.
+    wanted: u32,
+    /// The rows of the rankings that have ended, and the arguments with which the next ranking begins.
+    finished: Vec<BestRows>,
+    later: (RankingQuery, usize, Planning),
+    best: BestRows,
+    stage: Stage,
+    /// Number of candidates in the first round, and the number from which those of the later rounds grow.
+    first_count: u32,
+    base_count: u32,
+    /// Number of rounds in the present range that have not finished it.
+    failed_rounds: u32,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// Asks for the statistics of the words, and then goes on with this stage.
+    Weigh(Box<Stage>),
+    /// Reads the rows that match an indexed filter, as long as they are few.
+    ReadFew,
+    /// Asks for the best rows.
+    Ask,
+    /// Reads the best rows.
+    Verify(Round),
+    /// Reads all matching rows.
+    ReadAll,
+}
+
+#[derive(Debug)]
+struct Round {
+    /// The candidates that are not read yet, the best first.
+    waiting: Vec<Candidate>,
+    /// Number of candidates that were read.
+    read: usize,
+    /// The highest rank that a row can have which is not a candidate; `None` if there is no such row.
+    unlisted_rank: Option<i64>,
+    place: Place,
+}
+
+/// What a round covers: the index of its target, and the values of [`ReadProgress::scan_start`] before and after it.
+type Place = (usize, Option<Token>, Option<Token>);
+
+impl RankedSearch {
+    /// `predicates` is the number of filters that an index answers.
+    pub fn new(
+        mut query: RankingQuery,
+        operation: &ReadOperation,
+        predicates: usize,
+        planning: Planning,
+    ) -> RankedSearch {
+        let (plan, is_alone) = (&operation.plan, planning == Planning::Replicas { is_alone: true });
+        let (criterion, has_planner) = (query.parts.remove(0), matches!(planning, Planning::Replicas { .. }));
+        let has_many_values =
+            !plan.info.clustering.is_empty() && plan.info.column(criterion.column()).kind == ColumnKind::Regular;
+        let first_stage = match predicates {
+            _ if !(operation.is_scan() || has_planner && has_many_values) => Stage::ReadAll,
+            // A replica that answers alone has all cells of its rows, so it can score the rows of a selective filter itself.
+            1.. if !is_alone => Stage::ReadFew,
+            _ => Stage::Ask,
+        };
+        let is_by_words = matches!(criterion, Criterion::Words(_));
+        let stage = if is_by_words { Stage::Weigh(Box::new(first_stage)) } else { first_stage };
+        let wanted = if query.is_hybrid { query.limit.max(FUSED_ROWS_MIN) } else { query.limit };
+        // Spare candidates save a round if some are stale or are rejected by a filter.
+        let base_count = (wanted + 2) * if operation.filters.is_empty() { 2 } else { 8 };
+        let nearest = plan.ranking.as_ref().and_then(|ranking| ranking.nearest.as_ref()).filter(|_| !is_by_words);
+        let is_approximate = nearest.is_some_and(|nearest| nearest.search != VectorSearch::Exact);
+        let is_filtered_by_replicas =
+            predicates == operation.filters.len() && (is_alone || is_approximate || predicates == 0);
+        let first_count = if has_planner && is_filtered_by_replicas { wanted + 2 + wanted / 16 } else { base_count };
+        RankedSearch {
+            best: BestRows::new(wanted, plan.clause.read_columns()),
+            finished: Vec::new(),
+            later: (query, predicates, planning),
+            criterion,
+            wanted,
+            stage,
+            first_count,
+            base_count,
+            failed_rounds: 0,
+        }
+    }
+
+    /// A further predicate for reading all matching rows after the rounds have failed: only the rows with a word of the query have a rank.
+    pub fn predicate(&self) -> Option<IndexLookup> {
+        match (&self.criterion, &self.stage) {
+            (Criterion::Words(words), Stage::ReadAll) if self.failed_rounds > 0 => Some(words.with_any_word()),
+            _ => None,
+        }
+    }
+
+    /// Number of candidates in the present round.
+    fn count(&self) -> u32 {
+        match self.failed_rounds {
+            0 => self.first_count,
+            failed => self.base_count * GROWTH.pow(failed),
+        }
+        .min(CANDIDATES_MAX)
+    }
+
+    /// The goal and the row limit of the next lookup; `None` if the search reads all matching rows.
+    pub fn question(&self) -> Option<(SearchGoal, u32)> {
+        match self.stage {
+            // An answer that reaches its limit is cut off.
+            Stage::ReadFew => Some((SearchGoal::Few, limit(Limit::SelectiveHits, SELECTIVE_ROWS) + 1)),
+            Stage::Weigh(_) | Stage::Ask => Some((SearchGoal::Nearest(self.criterion.lookup()), self.count())),
+            Stage::Verify(_) | Stage::ReadAll => None,
+        }
+    }
+
+    /// Goes on with the best rows, because the filters are not selective.
+    pub fn ask(&mut self) {
+        self.stage = Stage::Ask;
+    }
+
+    /// Takes the answer to the [question](RankedSearch::question). Returns it if it has the few rows of the filters, which the
+    /// caller then has to read.
+    pub fn feed(
+        &mut self,
+        result: ReadResult,
+        place: Place,
+        operation: &ReadOperation,
+    ) -> Result<Option<ReadResult>, CqlError> {
+        if let (Stage::Weigh(next), Criterion::Words(words)) = (&mut self.stage, &mut self.criterion) {
+            let tokens = match operation.targets.get(place.0) {
+                Some(ReadTarget::TokenRange { start, end }) => end.0.abs_diff(start.0).max(1),
+                _ => 1,
+            };
+            words.weigh(&result, tokens as f64)?;
+            self.stage = std::mem::replace(next, Stage::Ask);
+            return Ok(None);
+        }
+        if matches!(self.stage, Stage::ReadFew) {
+            let count: usize = result.partitions.iter().map(|partition| partition.rows.len().max(1)).sum();
+            // A replica also cuts off a selective filter's answer if the rows are large. The next lookup then gets the rest.
+            if count <= limit(Limit::SelectiveHits, SELECTIVE_ROWS) as usize {
+                return Ok(Some(result));
+            }
+            self.ask();
+            return Ok(None);
+        }
+        debug_assert!(result.truncated_at.is_none(), "the nearest rows are never cut off");
+        let (count, unscored) = (self.count() as usize, rank(f32::NAN));
+        let mut waiting = candidates(result.partitions);
+        waiting.retain(|candidate| candidate.rank > unscored);
+        waiting.sort_by_key(|candidate| Reverse(candidate.rank));
+        waiting.truncate(count);
+        let unlisted_rank = waiting.get(count - 1).map(|last| last.rank);
+        self.stage = Stage::Verify(Round { waiting, read: 0, unlisted_rank, place });
+        Ok(None)
+    }
+}
+
+impl Round {
+    /// The next candidates that could be among the best rows: `limit` of them, and then twice as many in all each time.
+    fn next_listing(&mut self, best: &BestRows, limit: u32) -> Option<Listing> {
+        let rank_to_beat = best.rank_to_beat();
+        let promising = self.waiting.partition_point(|candidate| Some(candidate.rank) > rank_to_beat);
+        let mut next: Vec<Candidate> = self.waiting.drain(..promising.min(self.read.max(limit as usize))).collect();
+        self.read += next.len();
+        next.sort_unstable_by(|a, b| a.position.cmp(&b.position));
+        // The read must not leave the range when the listed rows end.
+        let until = Position { clustering: None, ..next.last()?.position.clone() };
+        Listing::new(next, Some(until), None)
+    }
+}
+
+impl ReadProgress {
+    /// Scores a row that has passed the filters.
+    #[cold]
+    pub(super) fn rank(&mut self, partition: &Partition, row: Option<&LiveRow<'_>>) -> Result<Next, CqlError> {
+        if let Some(ranked) = self.search.as_mut().and_then(|search| search.ranked.as_mut())
+            && let Some(rank) =
+                self.values.value(ranked.criterion.column()).and_then(|value| ranked.criterion.rank_of(value))
+        {
+            ranked.best.offer(rank, partition, row, &self.values)?;
+            let is_static = self.operation.plan.info.column(ranked.criterion.column()).kind == ColumnKind::Static;
+            if let Some(current) =
+                self.current.as_mut().filter(|_| is_static && ranked.best.rank_to_beat() >= Some(rank))
+            {
+                current.is_outranked = true;
+                return Ok(Next::Partition);
+            }
+        }
+        Ok(Next::Row)
+    }
+
+    /// Prepares the next command after an answer, or builds the page if the search is over.
+    pub(super) fn continue_ranking(&mut self) -> Result<(), CqlError> {
+        self.continue_round();
+        let Some(search) = self.search.as_deref_mut().filter(|_| self.state == State::Done) else { return Ok(()) };
+        let Some(mut ranked) = search.ranked.take() else { return Ok(()) };
+        let (query, predicates, planning) = ranked.later;
+        ranked.finished.push(ranked.best);
+        if !query.parts.is_empty() {
+            let next = RankedSearch::new(query, &self.operation, predicates, planning);
+            search.ranked = Some(RankedSearch { finished: ranked.finished, ..next });
+            search.restart();
+            (self.target, self.resume, self.scan_start, self.current) = (0, None, None, None);
+            self.state = State::Reading;
+            return Ok(());
+        }
+        let scored = ranked.finished.iter().flat_map(BestRows::rows);
+        let rows = match query.is_hybrid {
+            true => fuse(&ranked.finished),
+            false => scored.map(|(rank, _, values)| (ranked.criterion.score(rank), values)).collect(),
+        };
+        for (score, values) in rows.into_iter().take(query.limit as usize) {
+            for slot in &self.operation.plan.clause.score_slots {
+                self.operation.constants[*slot] = TermValue::Value(Bytes::copy_from_slice(&score.to_be_bytes()));
+            }
+            self.output.push(&self.operation, values)?;
+            check_size(self.output.size_bytes())?;
+        }
+        Ok(())
+    }
+
+    fn continue_round(&mut self) {
+        let Some(search) = self.search.as_deref_mut().filter(|search| search.listing.is_none()) else { return };
+        let Some(ranked) = &mut search.ranked else { return };
+        let Stage::Verify(round) = &mut ranked.stage else { return };
+        // Reading the last candidates has moved the position, and the next ones can be anywhere in the range.
+        let (target, start, covered_to) = round.place;
+        (self.target, self.resume, self.scan_start, self.state) = (target, None, start, State::Reading);
+        let stops_early = is_planted(Bug::NearestStopsEarly) && round.read > 0;
+        search.listing = round.next_listing(&ranked.best, ranked.wanted).filter(|_| !stops_early);
+        if search.listing.is_some() {
+            return;
+        }
+        let is_finished = round.unlisted_rank.is_none_or(|unlisted| ranked.best.rank_to_beat() >= Some(unlisted));
+        if is_finished || stops_early {
+            (ranked.stage, ranked.failed_rounds) = (Stage::Ask, 0);
+            return self.advance(covered_to);
+        }
+        let may_grow = ranked.count() < CANDIDATES_MAX && ranked.failed_rounds + 1 < ROUNDS_MAX;
+        ranked.stage = if may_grow { Stage::Ask } else { Stage::ReadAll };
+        ranked.failed_rounds += 1;
+    }
+}

@@ -1,0 +1,21 @@
+//! Answers the questions to a text index that are not predicates.
+
+use super::{ranking, statistics};
+use crate::format::FormatError;
+use crate::index::{LookupPath, TextQuestion};
+use crate::model::ReadResult;
+use crate::store::StoreError;
+use crate::store::indexes::lookup::{OpenIndex, Predicate, Reading};
+
+pub(in crate::store::indexes) async fn search<'a>(
+    reading: Reading<'a>,
+    index: &'a OpenIndex,
+    predicates: &'a [Predicate<'a>],
+) -> Result<(ReadResult, LookupPath), StoreError> {
+    let malformed = FormatError::Malformed("a text search needs words to rank by");
+    match TextQuestion::of(reading.question.nearest.ok_or(malformed)?.1)? {
+        TextQuestion::Statistics(words) => statistics::gather(reading, index, &words).await,
+        TextQuestion::Ranking(formula) => ranking::best_rows(reading, index, predicates, formula).await,
+        TextQuestion::All(_) | TextQuestion::Any(_) => Err(malformed.into()),
+    }
+}
