@@ -379,7 +379,7 @@ impl Engine for RocksEngine {
     }
 
     fn prepare_ingest(&self, files: &[StagedFile]) -> Result<(), EngineError> {
-        self.flush_spaces_of(files)
+        self.prepare_for(files)
     }
 
     fn ingest(&self, files: Vec<StagedFile>) -> Result<(), EngineError> {

@@ -6,6 +6,7 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
@@ -31,6 +32,9 @@ const NEAR_STALL_FILES: u64 = 16;
 pub(super) const NEAR_STALL_BYTES: u64 = 48 << 30;
 /// Number of ingested files that L0 may have besides. They seldom overlap each other, so a lookup skips nearly all of them.
 pub(super) const INGESTED_FILES_MAX: u64 = 96;
+
+/// Stalls stay postponed for so long after an ingestion. A change of RocksDB's options takes up to half a second on busy cores.
+const POSTPONED_FOR: Duration = Duration::from_secs(60);
 
 /// When RocksDB slows and stops writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,6 +73,8 @@ pub(super) struct DiskUse {
     full_errors: AtomicU64,
     /// `None` after a change that has failed, and may have taken effect in part.
     stalls: Mutex<Option<Stalls>>,
+    /// When files were last expected.
+    expected_at: Mutex<Option<Instant>>,
 }
 
 /// A compaction may start if all sorted files, a copy of its inputs and `kept_bytes` fit into `capacity_bytes`.
@@ -88,6 +94,7 @@ impl DiskUse {
             room_bytes: AtomicU64::new(u64::MAX),
             full_errors: AtomicU64::new(0),
             stalls: Mutex::new(Some(Stalls::Usual)),
+            expected_at: Mutex::default(),
         }
     }
 
@@ -242,13 +249,20 @@ impl RocksEngine {
         {
             self.set_stalls(&mut stalls, Stalls::Never);
         } else if *stalls != Some(Stalls::Usual) {
-            self.set_stalls(&mut stalls, if has_many_files() { Stalls::Postponed } else { Stalls::Usual });
+            let is_ingesting = self.background.disk.expected_at.lock().is_some_and(|at| at.elapsed() < POSTPONED_FOR);
+            self.set_stalls(
+                &mut stalls,
+                if is_ingesting || has_many_files() { Stalls::Postponed } else { Stalls::Usual },
+            );
         }
     }
 
     /// Keeps so many further files in L0 from stalling writes. Hold the result until they are ingested.
     pub(super) fn expect_files(&self, count: usize) -> impl Sized {
         let mut stalls = self.background.disk.stalls.lock();
+        if count > 0 {
+            *self.background.disk.expected_at.lock() = Some(Instant::now());
+        }
         if *stalls != Some(Stalls::Never) && self.most_flushed_files() + count as u64 >= NEAR_STALL_FILES {
             self.set_stalls(&mut stalls, Stalls::Postponed);
         }

@@ -20,6 +20,8 @@ pub(super) const INGESTED: &str = "ingest-";
 const INGESTED_BYTES_MIN: usize = 4 << 20;
 /// A smaller memtable is not flushed ahead of an ingestion, in bytes.
 const FLUSHED_BYTES_MIN: u64 = 2 << 20;
+/// Number of files that flushes may add to level 0 between the preparation of an ingestion and the ingestion.
+const FLUSHES_MEANWHILE: usize = 2;
 
 impl RocksEngine {
     /// Gets entries ready: many are written to a file.
@@ -38,8 +40,15 @@ impl RocksEngine {
         Ok(StagedEntries::OnDisk(self.write_file(space, &entries, synced_bytes)?))
     }
 
+    /// Does the slow parts of an ingestion ahead of it, because its caller holds up all writes.
+    pub(super) fn prepare_for(&self, files: &[StagedFile]) -> Result<(), EngineError> {
+        self.flush_spaces_of(files)?;
+        drop(self.expect_files(files.len() + FLUSHES_MEANWHILE));
+        Ok(())
+    }
+
     /// Writes out the memtables of the spaces that files are for.
-    pub(super) fn flush_spaces_of(&self, files: &[StagedFile]) -> Result<(), EngineError> {
+    fn flush_spaces_of(&self, files: &[StagedFile]) -> Result<(), EngineError> {
         self.check()?;
         // RocksDB writes out what the memtable has of the same keys before it takes files, and holds up writes meanwhile. Little
         // is left for then.
@@ -124,5 +133,26 @@ mod tests {
         );
         engine.compact().unwrap();
         assert!(engine.room() > 0);
+    }
+
+    /// RocksDB writes a new file of options at each change of its options.
+    #[test]
+    fn a_prepared_ingestion_changes_no_options() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
+        let options_files = || {
+            let names = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name());
+            BTreeSet::from_iter(names.filter(|name| name.to_string_lossy().starts_with("OPTIONS")))
+        };
+        let file = |_| engine.write_file(Space::Rows, &[("key".into(), "value".into())], usize::MAX).unwrap();
+        let files = Vec::from_iter((0..20).map(file));
+        engine.prepare_ingest(&files).unwrap();
+        let prepared = options_files();
+        engine.limit_disk_use(
+            DiskLimit { free_bytes: 1 << 40, spare_bytes: 1 << 40, kept_bytes: 0 },
+            &engine.disk_needs(),
+        );
+        engine.ingest(files).unwrap();
+        assert_eq!(options_files(), prepared);
     }
 }

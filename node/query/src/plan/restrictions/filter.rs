@@ -1,6 +1,7 @@
 //! Filters: restrictions that are checked on each merged row, whether a scan or an index has found the row.
 
 use bytes::Bytes;
+use starling_catalog::schema::ColumnKind;
 use starling_cql_lite::collection::all_elements;
 use starling_cql_lite::ordered;
 use starling_cql_lite::protocol::error::CqlError;
@@ -19,6 +20,8 @@ pub(crate) struct Filter {
     columns: Vec<usize>,
     test: Test,
     is_negated: bool,
+    /// Whether it analyses a static column, and so has the same verdict for all rows of a partition.
+    pub is_of_static_text: bool,
 }
 
 /// The values of a filter's columns, in an encoding whose byte order is the order of the values.
@@ -68,10 +71,17 @@ impl Filter {
             Predicate::ContainsKey(wanted) => Test::Inside(Inside::Key(wanted)),
             Predicate::Entry { key, value } => Test::Inside(Inside::Entry { key, value }),
         };
-        Ok(Filter { columns: columns.clone(), test, is_negated: matches!(restriction.demand, Condition::Not(_)) })
+        let is_static = |column: &usize| info.column(*column).kind == ColumnKind::Static;
+        let is_of_static_text = matches!(test, Test::Text(_) | Test::Inside(_)) && columns.iter().all(is_static);
+        Ok(Filter {
+            columns: columns.clone(),
+            test,
+            is_of_static_text,
+            is_negated: matches!(restriction.demand, Condition::Not(_)),
+        })
     }
 
-    /// For a filter by words: its column, whether a row needs "all" or "any" of the words, and the words.
+    /// For a filter by words: its column, whether a row needs "all" or "not all" of the words, and the words.
     pub fn words(&self) -> Option<(usize, &'static str, &[String])> {
         let (Test::Text(pattern)
         | Test::Inside(Inside::Value(Wanted::Text(pattern)) | Inside::Key(Wanted::Text(pattern)))) = &self.test
@@ -80,7 +90,6 @@ impl Filter {
         };
         let amount = match pattern.analysis {
             Analysis::Tokens(_) => return None,
-            Analysis::AnyWord(_) => "any",
             Analysis::AllWords(_) if self.is_negated => "not all",
             Analysis::AllWords(_) => "all",
         };

@@ -160,13 +160,15 @@ fn term_range(index: &Index, table: &Table, lower: &Bound, upper: &Bound, is_tup
 
 /// The term of a text is the analysed text itself.
 fn text_lookup(pattern: &Pattern) -> (Breadth, Lookup) {
-    let texts = pattern.texts.iter().cloned();
-    match (pattern.anchor, pattern.texts.as_slice()) {
-        // The entries of any one word find all rows. The longest word is probably the rarest.
-        (Anchor::Whole, _) if matches!(pattern.analysis, Analysis::AllWords(_)) => (
-            Breadth::OneValue,
-            Lookup::Ranges(texts.max_by_key(String::len).map(TermRange::only).into_iter().collect()),
-        ),
+    // If a row needs all words, the entries of one word find it. The longest word is probably the rarest.
+    let longest = pattern
+        .texts
+        .iter()
+        .max_by_key(|text| text.len())
+        .filter(|_| matches!(pattern.analysis, Analysis::AllWords(_)));
+    let sought = longest.map_or(&pattern.texts[..], std::slice::from_ref);
+    let texts = sought.iter().cloned();
+    match (pattern.anchor, sought) {
         (Anchor::Whole, all) => (values_breadth(all.len()), Lookup::Ranges(texts.map(TermRange::only).collect())),
         (Anchor::Start, _) => (Breadth::Prefix, Lookup::Ranges(texts.map(TermRange::with_prefix).collect())),
         (Anchor::End | Anchor::Anywhere, [text]) => (Breadth::Substring, Lookup::Containing(text.clone().into())),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use starling_catalog::schema::{Analyzer, Index, IndexClass, WordAnalyzer};
+use starling_catalog::schema::{Analyzer, Index, WordAnalyzer};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_storage::index::WORDS_MAX;
 
@@ -24,12 +24,21 @@ pub(crate) enum Anchor {
     Anywhere,
 }
 
+impl Anchor {
+    fn finds(self, text: &str, token: &str) -> bool {
+        match self {
+            Anchor::Whole => token == text,
+            Anchor::Start => token.starts_with(text),
+            Anchor::End => token.ends_with(text),
+            Anchor::Anywhere => token.contains(text),
+        }
+    }
+}
+
 /// How the index of a column turns text into the tokens that are compared.
 #[derive(Clone, Debug)]
 pub(crate) enum Analysis {
     Tokens(Analyzer),
-    /// A value matches if it has any word of the pattern, as in SASI.
-    AnyWord(Arc<WordAnalyzer>),
     /// A value matches if it has all words of the pattern.
     AllWords(Arc<WordAnalyzer>),
 }
@@ -38,7 +47,6 @@ impl Analysis {
     /// `None` if the index compares values exactly.
     pub fn of(index: &Index) -> Option<Analysis> {
         match index.word_analyzer().cloned() {
-            Some(words) if index.class == IndexClass::Sasi => Some(Analysis::AnyWord(words)),
             Some(words) => Some(Analysis::AllWords(words)),
             None => index.analyzer().cloned().map(Analysis::Tokens),
         }
@@ -69,7 +77,7 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// Parses the right-hand side of LIKE. If the analyser splits it, any of its tokens may match, as in SASI.
+    /// Parses the right-hand side of LIKE. If a delimiter splits it, any of its tokens may match.
     pub fn like(wire: &[u8], analysis: Option<Analysis>) -> Result<Pattern, CqlError> {
         let (anchor, text) = match wire {
             [b'%', text @ .., b'%'] => (Anchor::Anywhere, text),
@@ -93,9 +101,7 @@ impl Pattern {
         for text in wanted {
             match &analysis {
                 Analysis::Tokens(analyzer) => texts.extend(analyzer.tokens(&String::from_utf8_lossy(text))),
-                Analysis::AnyWord(words) | Analysis::AllWords(words) => {
-                    texts.extend(counted_words(words, text)?.into_keys())
-                }
+                Analysis::AllWords(words) => texts.extend(counted_words(words, text)?.into_keys()),
             }
         }
         texts.sort_unstable();
@@ -108,14 +114,15 @@ impl Pattern {
         let value = String::from_utf8_lossy(wire);
         match &self.analysis {
             Analysis::Tokens(analyzer) => analyzer.tokens(&value).iter().any(|token| self.is_in(token)),
-            Analysis::AnyWord(words) => {
-                let mut is_found = false;
-                words.for_each_word(&value, |word| is_found = is_found || self.is_in(word));
-                is_found
-            }
             Analysis::AllWords(words) => {
                 let mut found = vec![false; self.texts.len()];
-                words.for_each_word(&value, |word| self.place_of(word).into_iter().for_each(|at| found[at] = true));
+                words.for_each_word(&value, |word| match self.anchor {
+                    Anchor::Whole => self.place_of(word).into_iter().for_each(|at| found[at] = true),
+                    anchor => found
+                        .iter_mut()
+                        .zip(&self.texts)
+                        .for_each(|(found, text)| *found = *found || anchor.finds(text, word)),
+                });
                 !found.is_empty() && !found.contains(&false)
             }
         }
@@ -128,9 +135,7 @@ impl Pattern {
     fn is_in(&self, token: &str) -> bool {
         match self.anchor {
             Anchor::Whole => self.place_of(token).is_some(),
-            Anchor::Start => self.texts.iter().any(|text| token.starts_with(text)),
-            Anchor::End => self.texts.iter().any(|text| token.ends_with(text)),
-            Anchor::Anywhere => self.texts.iter().any(|text| token.contains(text)),
+            anchor => self.texts.iter().any(|text| anchor.finds(text, token)),
         }
     }
 }

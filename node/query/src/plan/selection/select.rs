@@ -130,9 +130,7 @@ pub(crate) fn prepare(
         ));
     }
     let grouping = grouping(&mut terms, &mut clause, select, &restrictions)?;
-    if ranking.is_none() && !clause.score_slots.is_empty() {
-        return Err(invalid("score() needs an ORDER BY with BM25 OF or ANN OF"));
-    }
+    check_score(&clause, ranking.is_some())?;
     let limit = limit_term(&mut terms, select.limit.as_ref(), "[limit]")?;
     let per_partition_limit = limit_term(&mut terms, select.per_partition_limit.as_ref(), "[per_partition_limit]")?;
     check_per_partition_limit(select, grouping.is_none() && !clause.aggregates.is_empty())?;
@@ -168,6 +166,13 @@ pub(crate) fn prepare(
         masks,
         masked_restrictions,
     })
+}
+
+fn check_score(clause: &SelectClause, is_ranked: bool) -> Result<(), CqlError> {
+    if !is_ranked && !clause.score_slots.is_empty() {
+        return Err(invalid("score() needs an ORDER BY with BM25 OF or ANN OF"));
+    }
+    Ok(())
 }
 
 fn check_per_partition_limit(select: &ast::Select, aggregates_all_rows: bool) -> Result<(), CqlError> {

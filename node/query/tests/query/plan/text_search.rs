@@ -180,7 +180,11 @@ fn elements_and_sasi_patterns_are_analysed_too() {
     replicas.write(BOTH, "INSERT INTO $ (k, bio, tags) VALUES (1, 'Likes to argue', {'green pot'})");
     for (rest, expected) in [
         ("WHERE bio LIKE 'distributing'", "0"),
-        ("WHERE bio LIKE 'they argued at work'", "0 1"),
+        ("WHERE bio LIKE 'they argued'", "1"),
+        // As in Cassandra 5.0.9, a row needs all words.
+        ("WHERE bio LIKE 'they argued at work'", ""),
+        ("WHERE bio LIKE 'sys wor%'", "0"),
+        ("WHERE bio LIKE '%ork rgu%'", ""),
         ("WHERE bio LIKE 'sys%'", "0"),
         ("WHERE bio = 'argue' ALLOW FILTERING", ""),
         ("WHERE tags CONTAINS 'Green'", "0 1"),
@@ -215,4 +219,26 @@ fn wrong_searches_are_refused() {
         assert!(error.contains(message), "{cql:.80}: {error}");
     }
     assert!(shelf.merged.prepare("SELECT k FROM t WHERE body : :words AND title ::other").is_ok());
+}
+
+/// The partition has more rows than a page filters without the index, and than the first windows of a reversed walk.
+#[test]
+fn a_wide_partition_is_searched_in_both_orders() {
+    let mut replicas = replicas();
+    for c in 0..900 {
+        let body = if c % 7 == 0 || c > 500 && c < 560 { "tea pot" } else { "tea" };
+        replicas.write(BOTH, &format!("UPDATE $ SET body = '{body}' WHERE k = {} AND c = {c}", i32::from(c % 10 == 0)));
+        if c % 250 == 0 {
+            replicas.settle();
+        }
+    }
+    for order in ["ASC", "DESC"] {
+        let rows = |table: &str, relation: &str| {
+            let cql = format!(
+                "SELECT c FROM {table} WHERE k = 0 AND c < 880 AND {relation} ORDER BY c {order} ALLOW FILTERING"
+            );
+            replicas.select(&cql, Style { page_size: Some(70), ..PLANNED }).unwrap()
+        };
+        assert_eq!(rows("t", "body : 'pot tea'"), rows("u", "body = 'tea pot'"));
+    }
 }

@@ -38,6 +38,10 @@ fn analysers_split_and_reduce_words() {
         ("german", "die Häuser", "haus"),
         ("russian", "и Книгами", "книг"),
         ("turkish", "IŞIK İZ", "ışık|iz"),
+        ("azerbaijani", "QIZ qız", "qız|qız"),
+        ("catalan", "L'home home", "hom|hom"),
+        ("standard", "İstanbul", "istanbul"),
+        ("greek", "πρὸς", ""),
         (porter, "Running ponies", "Run|poni"),
         (folding, "The Crème brûlée", "creme|brulee"),
     ] {
@@ -59,7 +63,9 @@ fn the_output_of_version_1_never_changes() {
         taloissamme; házakban; kitaplarımızdan; městech; książkami; namuose; copiilor; mempermainkan; etxeetan; hundojn; \
         красивыми книгами и; українськими містами; градовима; ανθρώπων οδός; տներում; المكتبات والمدارس; کتاب‌ها; לערנען; लड़कियों; \
         வீடுகளில்; 東京タワー; ไทย; 1,000.5 a_b x@y.z 🙂";
-    let all: String =
-        LANGUAGES.split(' ').chain(["standard", "whitespace"]).map(|option| words(option, text)).collect();
-    assert_eq!(xxh3_64(all.as_bytes()), 0);
+    let line = |option| format!("{option} {:016x}\n", xxh3_64(words(option, text).as_bytes()));
+    let all: String = LANGUAGES.split(' ').chain(["standard", "whitespace"]).map(line).collect();
+    let recorded =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/query/schema/words-version-1.txt"));
+    assert_eq!(all, recorded.unwrap());
 }

@@ -133,8 +133,9 @@ impl<'a> Ranking<'a> {
             parts.push((documents.segment.id, documents.within(&mut pages, area)?));
             reading.pace.spend(pages.take_work()).await;
         }
-        let factor = if self.filter.is_some() { GROWTH } else { 1 };
-        let (mut count, mut checked) = ((1.5 * (factor * self.count_max) as f64 / share) as usize + 1, 0);
+        let factor =
+            if self.filter.is_some() { GROWTH as f64 } else { 1.0 } * if is_spread { 1.5 / share } else { 1.0 };
+        let (mut count, mut checked) = ((factor * self.count_max as f64) as usize + 1, 0);
         while checked < DOCUMENTS_MAX {
             count = count.min(DOCUMENTS_MAX);
             let found = Top::new(&self.formula, reading.pace, count).find(&mut pages, &parts).await?;

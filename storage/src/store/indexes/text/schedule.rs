@@ -46,7 +46,7 @@ enum Task {
     Delete,
 }
 
-const TASKS: [Task; 6] = [Task::Build, Task::Drain, Task::NewestMerge, Task::OldestMerge, Task::Sweep, Task::Delete];
+const TASKS: [Task; 6] = [Task::Drain, Task::Build, Task::NewestMerge, Task::OldestMerge, Task::Sweep, Task::Delete];
 
 /// The work in flight. It is dropped after an error, and begins again from the stored root.
 #[derive(Debug, Default)]
@@ -243,13 +243,11 @@ impl<'a> Step<'a> {
     fn drain(&mut self) -> Result<bool, StoreError> {
         let Some(start) = self.work.drain.take() else { return Ok(false) };
         let (index, snapshot) = (self.state.index, self.snapshot()?);
-        let ((old, new), expired_s) = {
-            let progress = self.state.progress.lock();
-            (progress.generations.clone().into_inner(), progress.expired_s)
-        };
+        let progress = self.state.progress.lock().clone();
+        let (old, new) = progress.generations.clone().into_inner();
         let keys = (index.mark(old, &[&start]), index.mark(old + 1, &[]));
         let mut marks = Walker::new(&*snapshot, Space::Indexes, keys, Way::Background)?;
-        let (mut values, mut builder) = (self.values(&*snapshot), SegmentBuilder::new(expired_s));
+        let (mut values, mut builder) = (self.values(&*snapshot), SegmentBuilder::new(progress.expired_s));
         let (mut batch, mut rows) = (Batch::new(), 0);
         while let Some(mark) = marks.key() {
             let position = keys::split(mark)?.1;
@@ -257,7 +255,10 @@ impl<'a> Step<'a> {
                 self.work.drain = Some(position.to_vec());
                 break;
             }
-            match builder.add(&mut values, Place::at(&index.engine_key_at(position))) {
+            // An unindexed row is left to the build. Otherwise it would get two documents.
+            let key = index.engine_key_at(position);
+            let is_indexed = progress.covers(&key, &key::successor(&key), i64::MAX);
+            match if is_indexed { builder.add(&mut values, Place::at(&key)) } else { Ok(()) } {
                 // The row may become readable again.
                 Err(error) if error.is_damage() => batch.put(Space::Indexes, index.mark(new, &[position]), Vec::new()),
                 added => added?,

@@ -18,6 +18,8 @@ use crate::store::indexes::scan::Way;
 
 /// After so many hits in a row that are outside the area, the walk looks up where the area goes on.
 const MISSES_MAX: usize = 4;
+/// Postings can only be read forwards. So a reversed walk takes a window of so many documents from the end, and then ever larger windows.
+const FIRST_WINDOW: u32 = 64;
 
 /// The words that a predicate wants.
 pub(in crate::store::indexes) struct WordSet {
@@ -34,6 +36,10 @@ impl WordSet {
                 Err(FormatError::Malformed("a ranking is no predicate"))
             }
         }
+    }
+
+    fn postings(&self, segment: u64) -> Vec<Postings<'_>> {
+        self.words.iter().map(|word| Postings::new(segment, word)).collect()
     }
 
     pub fn matches(&self, terms: &dyn Terms, text: &[u8]) -> bool {
@@ -59,6 +65,9 @@ struct SegmentWalk<'a> {
     postings: Vec<Postings<'a>>,
     /// The documents that are left to walk.
     rest: Range<u32>,
+    /// In reverse: the documents before the present window, and the size of the next window.
+    earlier: Range<u32>,
+    window: u32,
     misses: usize,
 }
 
@@ -85,7 +94,12 @@ impl<'a> WordWalk<'a> {
         while self.pages.work < work_max && !self.has_ended() {
             self.pages.work += 1;
             match &mut self.present {
-                Some(walk) if walk.rest.is_empty() => self.present = None,
+                Some(walk) if walk.rest.is_empty() && walk.earlier.is_empty() => self.present = None,
+                Some(walk) if walk.rest.is_empty() => {
+                    walk.rest = walk.earlier.end.saturating_sub(walk.window).max(walk.earlier.start)..walk.earlier.end;
+                    (walk.earlier.end, walk.window) = (walk.rest.start, walk.window.saturating_mul(2));
+                    walk.postings = self.wanted.postings(walk.documents.segment.id);
+                }
                 Some(walk) => {
                     if let Some(number) = walk.try_next(&mut self.pages, self.wanted.needs_all)? {
                         walk.take(&mut self.pages, number, (&self.area, self.is_reversed), sink)?;
@@ -99,10 +113,11 @@ impl<'a> WordWalk<'a> {
 
     fn begin_segment(&mut self) -> Result<Option<SegmentWalk<'a>>, StoreError> {
         let Some(segment) = self.waiting.pop() else { return Ok(None) };
-        let postings = self.wanted.words.iter().map(|word| Postings::new(segment.id, word)).collect();
+        let postings = self.wanted.postings(segment.id);
         let mut documents = Documents::new(segment);
-        let rest = documents.within(&mut self.pages, &self.area)?;
-        Ok(Some(SegmentWalk { documents, postings, rest, misses: 0 }))
+        let all = documents.within(&mut self.pages, &self.area)?;
+        let (rest, earlier) = if self.is_reversed { (0..0, all) } else { (all, 0..0) };
+        Ok(Some(SegmentWalk { documents, postings, rest, earlier, window: FIRST_WINDOW, misses: 0 }))
     }
 }
 
@@ -136,7 +151,7 @@ impl SegmentWalk<'_> {
         let position = &self.documents.get(pages, number)?.position;
         match area.locate(position)? {
             // In reverse, the later documents come earlier in reading order.
-            _ if sink.is_too_late(position) && is_reversed => {}
+            _ if sink.is_too_late(position) && is_reversed => self.earlier = 0..0,
             _ if sink.is_too_late(position) => self.rest = 0..0,
             Location::Beyond => self.rest = 0..0,
             Location::Inside => {

@@ -173,12 +173,12 @@ fn filtered_vector_searches() {
     .check();
 }
 
-/// Every row has the common word, so a search may not read all its postings.
+/// Every row has the common word, so a search may not read all its postings. The other words fill the pages of the small table too.
 #[test]
 fn text_searches() {
     Case {
         schema: &[TABLE, "CREATE INDEX ON sim.t (body) USING 'sai' WITH OPTIONS = {'index_analyzer': 'standard'}"],
-        load: &["INSERT INTO sim.t (k, body) VALUES ($k, 'common w$k')"],
+        load: &["INSERT INTO sim.t (k, body) VALUES ($k, 'common w$k a$k b$k c$k d$k e$k f$k g$k h$k i$k j$k l$k m$k n$k o$k x$k y$k z$k')"],
         change: &[
             "SELECT k FROM sim.t WHERE body : 'common w$k'",
             "SELECT k FROM sim.t ORDER BY body BM25 OF 'w$k' LIMIT 3",

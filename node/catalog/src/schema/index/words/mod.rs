@@ -43,11 +43,13 @@ enum Tokenizer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum WordFilter {
     LowerCase,
-    /// Lower case with Turkish's two kinds of the letter I.
+    /// Lower case with the two kinds of the letter I that Turkish and Azerbaijani have.
     TurkishLowerCase,
+    /// Removes Catalan's elided articles and pronouns, as in `l'home`. The French and Italian stemmers do that themselves.
+    CatalanElision,
     AsciiFolding,
     /// Drops these sorted words.
-    Stop(Vec<&'static str>),
+    Stop(Vec<String>),
     Stem(Algorithm),
 }
 
@@ -77,11 +79,16 @@ impl WordAnalyzer {
         for filter in &self.filters {
             match filter {
                 WordFilter::LowerCase if word.is_ascii() => word.make_ascii_lowercase(),
-                WordFilter::LowerCase => *word = lower_case(word),
+                WordFilter::LowerCase => *word = lower_case(&word.replace('İ', "i")),
+                WordFilter::CatalanElision => {
+                    if let [b'd' | b'l' | b'm' | b'n' | b's' | b't', b'\'', _, ..] = word.as_bytes() {
+                        word.drain(..2);
+                    }
+                }
                 WordFilter::TurkishLowerCase => *word = lower_case(&word.replace('I', "ı").replace('İ', "i")),
                 WordFilter::AsciiFolding if word.is_ascii() => {}
                 WordFilter::AsciiFolding => *word = to_ascii(word),
-                WordFilter::Stop(words) if words.binary_search(&word.as_str()).is_ok() => return false,
+                WordFilter::Stop(words) if words.binary_search(word).is_ok() => return false,
                 WordFilter::Stop(_) => {}
                 WordFilter::Stem(_) if word.len() > WORD_BYTES_MAX => {}
                 WordFilter::Stem(algorithm) => {
@@ -111,6 +118,7 @@ impl fmt::Display for WordAnalyzer {
         })?;
         self.filters.iter().try_for_each(|filter| match filter {
             WordFilter::LowerCase | WordFilter::TurkishLowerCase => formatter.write_str(", lowercase"),
+            WordFilter::CatalanElision => formatter.write_str(", elision"),
             WordFilter::AsciiFolding => formatter.write_str(", asciifolding"),
             WordFilter::Stop(_) => formatter.write_str(", stop"),
             WordFilter::Stem(algorithm) => write!(formatter, ", {} stems", algorithm.name()),

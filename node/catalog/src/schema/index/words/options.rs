@@ -8,6 +8,7 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::{Tokenizer, WordAnalyzer, WordFilter};
 use crate::schema::error::{config, invalid};
+use crate::schema::index::analyzer::lower_case;
 
 /// The option of an SAI index that names or describes its analyser.
 pub(in crate::schema::index) const ANALYZER_OPTION: &str = "index_analyzer";
@@ -42,7 +43,7 @@ impl Language {
     }
 
     fn lower_case(self) -> WordFilter {
-        if self.code == "tr" { WordFilter::TurkishLowerCase } else { WordFilter::LowerCase }
+        if matches!(self.code, "tr" | "az") { WordFilter::TurkishLowerCase } else { WordFilter::LowerCase }
     }
 
     /// `None` if there is no list for the language.
@@ -50,16 +51,17 @@ impl Language {
         if self.code == "en" {
             Some(english_stop_words())
         } else {
-            stop_words::lookup(self.code).map(|words| stop(words.to_vec()))
+            stop_words::lookup(self.code).map(|words| stop(words.iter().copied()))
         }
     }
 }
 
 fn english_stop_words() -> WordFilter {
-    stop(ENGLISH_STOP_WORDS.split(' ').collect())
+    stop(ENGLISH_STOP_WORDS.split(' '))
 }
 
-fn stop(mut words: Vec<&'static str>) -> WordFilter {
+fn stop(words: impl Iterator<Item = &'static str>) -> WordFilter {
+    let mut words = Vec::from_iter(words.map(lower_case));
     words.sort_unstable();
     WordFilter::Stop(words)
 }
@@ -90,7 +92,9 @@ impl WordAnalyzer {
                 "The analyzer '{option}' is not supported. Use standard, whitespace, keyword, or one of these languages: {languages}"
             )));
         };
-        let filters = [Some(language.lower_case()), language.stop_words(), Some(WordFilter::Stem(language.stemmer))];
+        let elision = (language.code == "ca").then_some(WordFilter::CatalanElision);
+        let filters =
+            [Some(language.lower_case()), elision, language.stop_words(), Some(WordFilter::Stem(language.stemmer))];
         Ok(WordAnalyzer { tokenizer: Tokenizer::Standard, filters: filters.into_iter().flatten().collect() })
     }
 

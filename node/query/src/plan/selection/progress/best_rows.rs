@@ -9,6 +9,7 @@ use starling_storage::live::LiveRow;
 use starling_storage::model::{Partition, Position};
 
 use super::UNPAGED_BYTES_MAX;
+use super::fusion::FUSED_ROWS_MIN;
 use crate::plan::errors::invalid;
 use crate::plan::selection::row::RowValues;
 
@@ -73,7 +74,8 @@ impl BestRows {
 pub(super) fn check_size(size_bytes: usize) -> Result<(), CqlError> {
     if size_bytes > UNPAGED_BYTES_MAX {
         return Err(invalid(format!(
-            "The rows of a vector search or text search are larger than {UNPAGED_BYTES_MAX} bytes: lower the LIMIT or select fewer columns"
+            "The rows of a vector search or text search are larger than {UNPAGED_BYTES_MAX} bytes: lower the LIMIT or select fewer columns. \
+             A hybrid search holds at least {FUSED_ROWS_MIN} rows of each ranking, whatever its LIMIT is"
         )));
     }
     Ok(())

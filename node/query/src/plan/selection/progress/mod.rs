@@ -115,6 +115,10 @@ struct Current {
     has_rows: bool,
     /// Whether its further rows cannot be among the best of a ranking, because they share its static value.
     is_outranked: bool,
+    /// What the static columns of the present answer give: the verdicts of the filters on their texts, by the filter's
+    /// place, and their rank. So a static text is analysed once for all rows.
+    static_verdicts: Vec<(usize, bool)>,
+    static_rank: Option<i64>,
     /// Its static row, while no live row has been found: the static columns then form a result row when the partition
     /// ends.
     static_only: Option<Partition>,
@@ -164,11 +168,10 @@ impl ReadProgress {
             progress.target = resume.target as usize;
             progress.limit_left = resume.limit_left;
             progress.current = Some(Current {
-                is_outranked: false,
                 key: resume.position.key.clone(),
                 taken: resume.taken_of_partition,
                 has_rows: resume.partition_has_rows,
-                static_only: None,
+                ..Current::default()
             });
             progress.resume = Some(resume.position);
             progress.skip_finished_target();

@@ -213,15 +213,18 @@ impl ReadProgress {
     /// Scores a row that has passed the filters.
     #[cold]
     pub(super) fn rank(&mut self, partition: &Partition, row: Option<&LiveRow<'_>>) -> Result<Next, CqlError> {
-        if let Some(ranked) = self.search.as_mut().and_then(|search| search.ranked.as_mut())
-            && let Some(rank) =
-                self.values.value(ranked.criterion.column()).and_then(|value| ranked.criterion.rank_of(value))
-        {
+        let Some(ranked) = self.search.as_mut().and_then(|search| search.ranked.as_mut()) else { return Ok(Next::Row) };
+        let column = ranked.criterion.column();
+        let shared =
+            self.current.as_mut().filter(|_| self.operation.plan.info.column(column).kind == ColumnKind::Static);
+        let known = shared.as_ref().and_then(|current| current.static_rank);
+        let rank = known.or_else(|| ranked.criterion.rank_of(self.values.value(column)?));
+        if let Some(rank) = rank {
             ranked.best.offer(rank, partition, row, &self.values)?;
-            let is_static = self.operation.plan.info.column(ranked.criterion.column()).kind == ColumnKind::Static;
-            if let Some(current) =
-                self.current.as_mut().filter(|_| is_static && ranked.best.rank_to_beat() >= Some(rank))
-            {
+        }
+        if let Some(current) = shared {
+            current.static_rank = rank;
+            if ranked.best.rank_to_beat() >= rank {
                 current.is_outranked = true;
                 return Ok(Next::Partition);
             }

@@ -73,6 +73,12 @@ impl ReadProgress {
         let now_s = self.operation.now_s;
         let statics = live::live_static_row(partition, now_s);
         self.values.set_partition(&self.operation.plan.shape, partition, statics.as_ref())?;
+        if let Some(current) =
+            self.current.as_mut().filter(|_| self.search.is_some() || !self.operation.filters.is_empty())
+        {
+            current.static_verdicts.clear();
+            current.static_rank = None;
+        }
         let next = match partition.rows.is_empty() {
             true => self.each_row(packed.filter(|row| row.is_alive(now_s)), |this, row| {
                 this.packed_row(partition, &row, walk)
@@ -157,8 +163,19 @@ impl ReadProgress {
     pub(super) fn passes_filters(&mut self, row: Option<&LiveRow<'_>>) -> Result<bool, CqlError> {
         let plan = &self.operation.plan;
         self.values.set_row(&plan.shape, &plan.layout, row, &mut self.clustering)?;
-        for filter in &self.operation.filters {
-            if !filter.passes(&plan.info, |column| self.values.value(column))? {
+        for (place, filter) in self.operation.filters.iter().enumerate() {
+            let verdicts =
+                self.current.as_mut().filter(|_| filter.is_of_static_text).map(|current| &mut current.static_verdicts);
+            let known = verdicts.as_ref().and_then(|verdicts| verdicts.iter().find(|(of, _)| *of == place).copied());
+            let passes = match known {
+                Some((_, passes)) => passes,
+                None => {
+                    let passes = filter.passes(&plan.info, |column| self.values.value(column))?;
+                    verdicts.into_iter().for_each(|verdicts| verdicts.push((place, passes)));
+                    passes
+                }
+            };
+            if !passes {
                 return Ok(false);
             }
         }
@@ -238,8 +255,7 @@ impl ReadProgress {
             position.clustering = None;
         }
         self.target = target;
-        self.current =
-            Some(Current { is_outranked: false, key: position.key.clone(), taken, has_rows: true, static_only: None });
+        self.current = Some(Current { key: position.key.clone(), taken, has_rows: true, ..Current::default() });
         self.stop_after(position);
         Ok(true)
     }
