@@ -20,6 +20,8 @@ use crate::store::indexes::values::{Place, Values};
 const SEGMENTS_MIN: usize = 4;
 const SEGMENTS_MAX: usize = 10;
 const SIZE_RATIO: u64 = 3;
+/// An index without writes also merges fewer segments, if the largest has at most so many times the size of the others together.
+const QUIET_SIZE_RATIO: u64 = 8;
 /// The limits of a merged segment. A merge keeps 4 bytes in memory for each document, and needs spare disk space for the whole segment.
 const DOCUMENTS_MAX: u64 = 1 << 20;
 const BYTES_MAX: u64 = 1 << 30;
@@ -42,6 +44,22 @@ pub(super) fn choose(mut segments: Vec<&Segment>, small_bytes: u64) -> Option<Ve
         };
         let count = segments[first..].iter().take(SEGMENTS_MAX).take_while(fits).count();
         (count >= SEGMENTS_MIN).then(|| segments[first..first + count].iter().copied().cloned().collect())
+    })
+}
+
+/// The segments to merge while the index has no writes. Each segment costs every search a few seeks.
+pub(super) fn choose_when_quiet(mut segments: Vec<&Segment>) -> Option<Vec<Segment>> {
+    segments.sort_by_key(|segment| segment.size_bytes);
+    (0..segments.len()).find_map(|first| {
+        let (mut documents, mut bytes, mut count) = (0, 0, 0);
+        for (at, segment) in segments[first..].iter().take(SEGMENTS_MAX).enumerate() {
+            let is_worthwhile = segment.size_bytes <= QUIET_SIZE_RATIO * bytes;
+            (documents, bytes) = (documents + u64::from(segment.documents), bytes + segment.size_bytes);
+            if is_worthwhile && documents <= DOCUMENTS_MAX && bytes <= BYTES_MAX {
+                count = at + 1;
+            }
+        }
+        (count > 1).then(|| segments[first..first + count].iter().copied().cloned().collect())
     })
 }
 

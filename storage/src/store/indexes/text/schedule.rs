@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use starling_ring::Token;
 
 use super::builder::SegmentBuilder;
-use super::merge::{Merge, Reads, choose};
+use super::merge::{Merge, Reads, choose, choose_when_quiet};
 use super::pages::Pages;
 use super::segment::{Root, Segment, SegmentWriter};
 use crate::engine::{Batch, Durability, Snapshot, Space};
@@ -29,6 +29,8 @@ use crate::store::{Indexer, StoreError};
 
 /// Maximum number of merges in flight for one index.
 const MERGES_MAX: usize = 3;
+/// An index is quiet if no drain has begun for so many seconds.
+const QUIET_S: u64 = 10;
 /// A drain is due after this fraction of the changes that make a sweep due.
 const DRAIN_CHANGES_DIVISOR: u64 = 4;
 /// A page of words has this fraction of the size of a vector index's block: 4 KiB.
@@ -154,7 +156,11 @@ impl<'a> Step<'a> {
                 return Ok(Some(task));
             }
         }
-        Ok(None)
+        let is_quiet = self.work.drained_s.is_some_and(|drained_s| drained_s.abs_diff(self.rules.now_s) >= QUIET_S);
+        match is_quiet.then(|| choose_when_quiet(self.work.root.segments.iter().collect())).flatten() {
+            Some(segments) => self.begin_merge(segments).map(|()| Some(Task::NewestMerge)),
+            None => Ok(None),
+        }
     }
 
     fn page_bytes(&self) -> usize {
