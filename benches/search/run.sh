@@ -56,9 +56,13 @@ spread)
         client vectors spread
     done
     ;;
-texts | hybrid)
+texts)
     fresh 1
-    client text "$part" "${@:3}"
+    client text texts "$starling"
+    ;;
+hybrid)
+    fresh 1
+    client text hybrid "${@:3}"
     ;;
 relevance)
     for nodes in 1 3; do

@@ -213,6 +213,7 @@ impl World {
             {
                 drawn.extend((is_certain || random.one_in(2)).then(|| draw(&mut random, &mut shape)));
             }
+            shape.indexes.iter_mut().filter(|_| options.lacks_probes).for_each(|profile| profile.remove_text_index());
             // Some workload has to create the keyspace before the faults begin, and has to check the data.
             let is_early = |workload: &dyn Workload| !shape.is_upgraded || !workload.needs_upgrade();
             if drawn.iter().any(|(workload, _)| is_early(&**workload) && !workload.setup(&shape).is_empty()) {

@@ -96,6 +96,11 @@ impl Profile {
         }
     }
 
+    /// No planted bug needs the text index, so the searches for them leave it out.
+    pub(crate) fn remove_text_index(&mut self) {
+        self.table.has_body = false;
+    }
+
     /// The statements that create the table and its first indexes.
     pub fn setup(&self) -> Vec<String> {
         let is_first =

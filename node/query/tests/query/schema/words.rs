@@ -65,7 +65,5 @@ fn the_output_of_version_1_never_changes() {
         வீடுகளில்; 東京タワー; ไทย; 1,000.5 a_b x@y.z 🙂";
     let line = |option| format!("{option} {:016x}\n", xxh3_64(words(option, text).as_bytes()));
     let all: String = LANGUAGES.split(' ').chain(["standard", "whitespace"]).map(line).collect();
-    let recorded =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/query/schema/words-version-1.txt"));
-    assert_eq!(all, recorded.unwrap());
+    assert_eq!(all, include_str!("words-version-1.txt"));
 }
