@@ -35,9 +35,7 @@ class VectorStore(unittest.TestCase):
         cluster = Cluster(
             os.environ["TEST_CONTACT_POINTS"].split(","),
             execution_profiles={
-                EXEC_PROFILE_DEFAULT: ExecutionProfile(
-                    consistency_level=ConsistencyLevel.QUORUM, request_timeout=60
-                )
+                EXEC_PROFILE_DEFAULT: ExecutionProfile(consistency_level=ConsistencyLevel.QUORUM, request_timeout=60)
             },
             connect_timeout=60,
             control_connection_timeout=60,
@@ -51,35 +49,24 @@ class VectorStore(unittest.TestCase):
 
     def setUp(self) -> None:
         self.store = Cassandra(
-            WordCounts(),
-            self.session,
-            "library",
-            "documents",
-            body_index_options=[STANDARD_ANALYZER],
+            WordCounts(), self.session, "library", "documents", body_index_options=[STANDARD_ANALYZER]
         )
         self.store.clear()
         texts, metadatas = zip(*DOCUMENTS.values())
         self.store.add_texts(list(texts), list(metadatas), ids=list(DOCUMENTS))
 
     def search(self, text: str, k: int, **metadata: object) -> list[str]:
-        return [
-            document.id
-            for document in self.store.similarity_search(text, k=k, filter=metadata)
-        ]
+        return [document.id for document in self.store.similarity_search(text, k=k, filter=metadata)]
 
     def test_the_nearest_documents_come_first(self) -> None:
         self.assertEqual(self.search("tea", 3), ["leaves", "teapot", "latte"])
         [(document, score)] = self.store.similarity_search_with_score("cup", k=1)
-        self.assertEqual(
-            (document.page_content, document.metadata["shelf"]), ("cup", "china")
-        )
+        self.assertEqual((document.page_content, document.metadata["shelf"]), ("cup", "china"))
         self.assertAlmostEqual(score, 1.0, places=4)
 
     def test_a_metadata_filter_narrows_the_search(self) -> None:
         self.assertEqual(self.search("tea", 2, shelf="china"), ["teapot", "set"])
-        self.assertEqual(
-            self.search("tea", 5, shelf="china", year=2025), ["teapot", "mug"]
-        )
+        self.assertEqual(self.search("tea", 5, shelf="china", year=2025), ["teapot", "mug"])
         self.assertEqual(self.search("tea", 5, shelf="toys"), [])
         found = self.store.metadata_search({"year": 2024}, n=5)
         self.assertEqual(sorted(document.id for document in found), ["leaves", "set"])
@@ -98,19 +85,12 @@ class VectorStore(unittest.TestCase):
 
     def test_a_body_search_needs_all_its_words(self) -> None:
         def search(words: str | list[str]) -> list[str]:
-            return [
-                document.id
-                for document in self.store.similarity_search(
-                    "tea", k=5, body_search=words
-                )
-            ]
+            return [document.id for document in self.store.similarity_search("tea", k=5, body_search=words)]
 
         self.assertEqual(search("POT"), ["teapot", "set"])
         self.assertEqual(search(["pot", "cup"]), ["set"])
         self.assertEqual(search("coffee"), [])
 
     def test_a_diverse_search_skips_a_similar_document(self) -> None:
-        found = self.store.max_marginal_relevance_search(
-            "tea", k=2, fetch_k=5, lambda_mult=0.1
-        )
+        found = self.store.max_marginal_relevance_search("tea", k=2, fetch_k=5, lambda_mult=0.1)
         self.assertEqual([document.id for document in found], ["leaves", "mug"])
