@@ -60,7 +60,7 @@ impl TermRange {
     }
 }
 
-/// What a replica looks for in an index.
+/// What a replica looks for in an index. For a text index, the bytes of `Containing` and `Nearest` are a [`TextQuestion`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Lookup {
     /// Rows with a term in any of these ranges. The ranges may overlap and come in any order.

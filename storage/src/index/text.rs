@@ -112,7 +112,7 @@ pub(crate) fn frequencies(terms: &dyn Terms, text: &[u8], words: &[Bytes]) -> (V
     (counts, length)
 }
 
-/// What a replica knows of the texts in some token ranges. The numbers are estimates.
+/// A replica's estimated counts of the texts and words in some token ranges.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Statistics {
     /// Number of tokens in the ranges.

@@ -31,7 +31,7 @@ pub(crate) struct RankingQuery {
     pub parts: Vec<Criterion>,
 }
 
-/// What one ranking orders the rows by.
+/// The words or the vector by which a ranking orders the rows.
 #[derive(Clone, Debug)]
 pub(crate) enum Criterion {
     Words(WordQuery),

@@ -74,7 +74,7 @@ impl SegmentBuilder {
         self.occurrences.push(Occurrence { head, word, document, frequency: 1 });
     }
 
-    /// Sorts the occurrences by word and document, and sums up those that are equal.
+    /// Sorts the occurrences by word and document, and adds up the frequencies of equal occurrences.
     fn sort(&mut self) {
         let bytes = &self.bytes;
         let compare = |a: &Occurrence, b: &Occurrence| {

@@ -20,7 +20,7 @@ use crate::store::indexes::values::{Place, Values};
 const SEGMENTS_MIN: usize = 4;
 const SEGMENTS_MAX: usize = 10;
 const SIZE_RATIO: u64 = 3;
-/// An index without writes also merges fewer segments, if the largest has at most so many times the size of the others together.
+/// An index without writes merges two or more segments if the largest is at most this many times as large as the smaller segments together.
 const QUIET_SIZE_RATIO: u64 = 8;
 /// The limits of a merged segment. A merge keeps 4 bytes in memory for each document, and needs spare disk space for the whole segment.
 const DOCUMENTS_MAX: u64 = 1 << 20;
@@ -63,7 +63,7 @@ pub(super) fn choose_when_quiet(mut segments: Vec<&Segment>) -> Option<Vec<Segme
     })
 }
 
-/// What one step reads.
+/// The readers of pages and rows for one step of a merge or sweep.
 pub(super) struct Reads<'a> {
     pub pages: Pages<'a>,
     pub values: Values<'a>,

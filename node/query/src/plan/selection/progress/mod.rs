@@ -115,9 +115,9 @@ struct Current {
     has_rows: bool,
     /// Whether its further rows cannot be among the best of a ranking, because they share its static value.
     is_outranked: bool,
-    /// What the static columns of the present answer give: the verdicts of the filters on their texts, by the filter's
-    /// place, and their rank. So a static text is analysed once for all rows.
+    /// The verdict of each filter on a static text, by the filter's place. So the text is analysed once for each answer, not for each row.
     static_verdicts: Vec<(usize, bool)>,
+    /// The rank of the static value in the present answer.
     static_rank: Option<i64>,
     /// Its static row, while no live row has been found: the static columns then form a result row when the partition
     /// ends.
