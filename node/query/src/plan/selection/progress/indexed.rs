@@ -92,10 +92,9 @@ impl ReadProgress {
             command.row_limit = search.batch.max(listing.count.saturating_add(1));
             return Some(command);
         }
-        let mut predicates = search.predicates();
         let (goal, row_limit) = match search.ranked.as_ref().and_then(RankedSearch::question) {
             Some(question) => question,
-            None if predicates.is_empty() => return Some(command),
+            None if !search.has_predicates() => return Some(command),
             None if search.scanned_rows > 0 => return Some(ReadCommand { row_limit: search.scanned_rows, ..command }),
             None if !command.is_scan() && search.filtered_target != Some(self.target) => {
                 return Some(ReadCommand { row_limit: FILTERED_ROWS, ..command });
@@ -109,10 +108,10 @@ impl ReadProgress {
         }
         let narrowing = if search.planning == Planning::Coordinator {
             let IndexLookup { index, lookup } =
-                if let SearchGoal::Nearest(nearest) = goal { nearest } else { predicates.drain(..).next()? };
+                if let SearchGoal::Nearest(nearest) = goal { nearest } else { search.predicates.first()?.clone() };
             Narrowing::Candidates { index, lookup }
         } else {
-            Narrowing::Search(Search { predicates, goal, partition, driver: search.driver })
+            Narrowing::Search(Search { predicates: search.predicates(), goal, partition, driver: search.driver })
         };
         Some(ReadCommand { narrowing: Some(Arc::new(narrowing)), row_limit, ..command })
     }
@@ -153,7 +152,7 @@ impl ReadProgress {
                 search.grow();
             }
             self.feed_rows(read, covered_to)?;
-        } else if search.predicates().is_empty()
+        } else if !search.has_predicates()
             || !is_scan && search.filtered_target.replace(self.target) != Some(self.target)
         {
             self.feed_rows(read, covered_to)?;
@@ -224,6 +223,10 @@ fn ends_slices(position: &Position, slices: &[Slice]) -> bool {
 }
 
 impl SearchProgress {
+    fn has_predicates(&self) -> bool {
+        !self.predicates.is_empty() || !self.predicates().is_empty()
+    }
+
     /// The predicates of the next lookup.
     fn predicates(&self) -> Vec<IndexLookup> {
         let ranked = self.ranked.as_ref().filter(|_| matches!(self.planning, Planning::Replicas { .. }));
