@@ -145,6 +145,46 @@ fn a_hybrid_search_sums_the_reciprocal_ranks() {
     assert_eq!(scores("v ANN OF [1, 0]"), similar.unwrap());
 }
 
+/// Each ranking has 17 MiB of rows that the other one lacks. The winners are in both rankings, but behind those rows.
+#[test]
+fn only_the_winners_of_a_hybrid_search_have_to_fit_into_a_page() {
+    let pad = "x".repeat(1 << 20);
+    let tables = [
+        ("pad text, PRIMARY KEY (n)", &["", "WHERE n IN (0, 1, 34, 35, 36)"][..]),
+        ("pad text static, k int, PRIMARY KEY (k, n)", &["", "WHERE k = 1", "WHERE k IN (0, 1, 2)"]),
+    ];
+    for (rest, filters) in tables {
+        let columns = format!("(n int, body text, v vector<float, 2>, {rest})");
+        let mut replicas = Replicas::new(&columns, &[&format!("(body) {TEXT_INDEX}"), "(v) USING 'sai'"]);
+        for n in 0..37 {
+            let (body, v) = match n {
+                0..17 => ("'tea'".to_owned(), "null".to_owned()),
+                17..34 => ("null".to_owned(), "[1, 0]".to_owned()),
+                _ => (format!("'tea{}'", " cup".repeat(n)), format!("[1, {n}]")),
+            };
+            let is_static = rest.contains("static");
+            let key = if is_static { format!("k = 1 AND n = {n}") } else { format!("n = {n}") };
+            let set_pad = if is_static && n > 0 { String::new() } else { format!(", pad = '{pad}'") };
+            replicas.write(0b01, &format!("UPDATE $ SET body = {body}, v = {v}{set_pad} WHERE {key}"));
+        }
+        let search = |selected: &str, filter: &str, limit: u32, style: Style| {
+            let order = "ORDER BY body BM25 OF 'tea', v ANN OF [1, 0]";
+            replicas.select(&format!("SELECT {selected} FROM t {filter} {order} LIMIT {limit}"), style)
+        };
+        assert_eq!(search("n", "", 3, PLANNED).unwrap(), ["34", "35", "36"]);
+        for filter in filters {
+            for style in [PLANNED, Style { has_tiny_answers: true, is_moving: true, planners: &[0, 2], ..PLANNED }] {
+                let small = search("n, score()", filter, 4, style).unwrap();
+                let large = search("n, score(), pad", filter, 4, style).unwrap();
+                let without_pad = Vec::from_iter(large.iter().map(|row| row.strip_suffix(&format!("|'{pad}'"))));
+                assert_eq!(without_pad, Vec::from_iter(small.iter().map(|row| Some(row.as_str()))), "{filter}");
+            }
+        }
+        let error = search("pad", "", 17, PLANNED).map(|rows| rows.len()).unwrap_err();
+        assert!(error.to_string().contains("lower the LIMIT"), "{error}");
+    }
+}
+
 /// The best rows are deleted on one replica only, so the other replica keeps nominating them.
 #[test]
 fn after_many_stale_candidates_only_the_rows_with_a_word_are_read() {

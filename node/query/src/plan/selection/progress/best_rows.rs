@@ -9,25 +9,35 @@ use starling_storage::live::LiveRow;
 use starling_storage::model::{Partition, Position};
 
 use super::UNPAGED_BYTES_MAX;
-use super::fusion::FUSED_ROWS_MIN;
 use crate::plan::errors::invalid;
 use crate::plan::selection::row::RowValues;
+
+/// What happens if the values of the best rows exceed the size of a page.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum WhenTooLarge {
+    /// The search fails, because the page would have all these rows.
+    #[default]
+    Refuse,
+    /// The values of the lowest rows are dropped.
+    KeepPositions,
+}
 
 /// At most `limit` rows, each with the size of its values in bytes.
 #[derive(Debug, Default)]
 pub(super) struct BestRows {
     limit: usize,
+    when_too_large: WhenTooLarge,
     /// The columns that the result needs. A column that only orders or filters the rows is not kept.
     columns: Vec<usize>,
-    rows: BTreeMap<(Reverse<i64>, Position), (RowValues, usize)>,
+    rows: BTreeMap<(Reverse<i64>, Position), (Option<RowValues>, usize)>,
     /// A search can read a row several times, and the row may have changed in between.
     positions: BTreeSet<Position>,
     size_bytes: usize,
 }
 
 impl BestRows {
-    pub fn new(limit: u32, columns: Vec<usize>) -> BestRows {
-        BestRows { limit: limit as usize, columns, ..BestRows::default() }
+    pub fn new(limit: u32, columns: Vec<usize>, when_too_large: WhenTooLarge) -> BestRows {
+        BestRows { limit: limit as usize, when_too_large, columns, ..BestRows::default() }
     }
 
     /// The rank that a row has to exceed to be kept; `None` while there is room.
@@ -47,35 +57,47 @@ impl BestRows {
         if self.rank_to_beat().is_some_and(|lowest| rank <= lowest) {
             return Ok(());
         }
-        let clustering = row.map(|row| Bytes::copy_from_slice(row.clustering));
-        let position = Position { token: partition.token, key: Bytes::copy_from_slice(&partition.key), clustering };
+        let position = position_of(partition, row);
         if !self.positions.insert(position.clone()) {
             return Ok(());
         }
         let (values, size_bytes) = values.detached(&self.columns);
         self.size_bytes += size_bytes;
-        self.rows.insert((Reverse(rank), position), (values, size_bytes));
+        self.rows.insert((Reverse(rank), position), (Some(values), size_bytes));
         if self.rows.len() > self.limit
             && let Some(((_, position), (_, size_bytes))) = self.rows.pop_last()
         {
             self.positions.remove(&position);
             self.size_bytes -= size_bytes;
         }
+        if self.when_too_large == WhenTooLarge::KeepPositions {
+            let mut lowest = self.rows.values_mut().rev();
+            while self.size_bytes > UNPAGED_BYTES_MAX
+                && let Some(kept) = lowest.next()
+            {
+                self.size_bytes -= std::mem::take(kept).1;
+            }
+        }
         check_size(self.size_bytes)
     }
 
     /// The rows with their ranks, the best first.
-    pub fn rows(&self) -> impl Iterator<Item = (i64, &Position, &RowValues)> {
-        self.rows.iter().map(|((Reverse(rank), position), (values, _))| (*rank, position, values))
+    pub fn into_rows(self) -> impl Iterator<Item = (i64, Position, Option<RowValues>)> {
+        self.rows.into_iter().map(|((Reverse(rank), position), (values, _))| (rank, position, values))
     }
+}
+
+/// A row's position, which shares no memory with the answer of a replica.
+pub(super) fn position_of(partition: &Partition, row: Option<&LiveRow<'_>>) -> Position {
+    let clustering = row.map(|row| Bytes::copy_from_slice(row.clustering));
+    Position { token: partition.token, key: Bytes::copy_from_slice(&partition.key), clustering }
 }
 
 /// A ranking has a single page, so its rows have the limit of a result without paging.
 pub(super) fn check_size(size_bytes: usize) -> Result<(), CqlError> {
     if size_bytes > UNPAGED_BYTES_MAX {
         return Err(invalid(format!(
-            "The rows of a vector search or text search are larger than {UNPAGED_BYTES_MAX} bytes: lower the LIMIT or select fewer columns. \
-             A hybrid search holds at least {FUSED_ROWS_MIN} rows of each ranking, whatever its LIMIT is"
+            "The rows of a vector search or text search are larger than {UNPAGED_BYTES_MAX} bytes: lower the LIMIT or select fewer columns"
         )));
     }
     Ok(())

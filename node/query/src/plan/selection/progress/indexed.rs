@@ -16,6 +16,7 @@ use starling_storage::packed::PackedRead;
 
 use super::listing::{Listing, candidates};
 use super::ranked::RankedSearch;
+use super::ranked_page::RankedPage;
 use super::{FETCH_ROWS, ReadProgress, State};
 use crate::plan::selection::read::ReadOperation;
 use crate::plan::selection::search::Planning;
@@ -42,6 +43,8 @@ pub(super) struct SearchProgress {
     /// The candidates that the next command reads.
     pub listing: Option<Listing>,
     pub ranked: Option<RankedSearch>,
+    /// Replaces `ranked` once all rankings have ended.
+    pub page: Option<RankedPage>,
 }
 
 impl ReadOperation {
@@ -79,6 +82,7 @@ impl ReadProgress {
                 filtered_target,
                 listing,
                 ranked,
+                page: None,
             })
         });
     }

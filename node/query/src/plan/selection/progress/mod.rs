@@ -7,6 +7,7 @@ mod indexed;
 mod listing;
 mod one_answer;
 mod ranked;
+mod ranked_page;
 mod view;
 mod walk;
 

@@ -11,7 +11,6 @@
 
 use std::cmp::Reverse;
 
-use bytes::Bytes;
 use starling_catalog::schema::{ColumnKind, VectorSearch};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_planted::{Bug, Limit, is_planted, limit};
@@ -20,14 +19,14 @@ use starling_storage::index::{IndexLookup, SearchGoal, rank};
 use starling_storage::live::LiveRow;
 use starling_storage::model::{Partition, Position, ReadResult, ReadTarget};
 
-use super::best_rows::{BestRows, check_size};
+use super::best_rows::{BestRows, WhenTooLarge, position_of};
 use super::fusion::{FUSED_ROWS_MIN, fuse};
 use super::listing::{Candidate, Listing, candidates};
+use super::ranked_page::{RankedPage, ScoredRow};
 use super::{Next, ReadProgress, State};
 use crate::plan::selection::ranking::{Criterion, RankingQuery};
 use crate::plan::selection::read::ReadOperation;
 use crate::plan::selection::search::Planning;
-use crate::plan::values::TermValue;
 
 /// An indexed filter counts as selective if it has at most so many candidates.
 const SELECTIVE_ROWS: u32 = 1_000;
@@ -112,8 +111,9 @@ impl RankedSearch {
         let is_filtered_by_replicas =
             predicates == operation.filters.len() && (is_alone || is_approximate || predicates == 0);
         let first_count = if has_planner && is_filtered_by_replicas { wanted + 2 + wanted / 16 } else { base_count };
+        let when_too_large = if query.is_hybrid { WhenTooLarge::KeepPositions } else { WhenTooLarge::Refuse };
         RankedSearch {
-            best: BestRows::new(wanted, plan.clause.read_columns()),
+            best: BestRows::new(wanted, plan.clause.read_columns(), when_too_large),
             finished: Vec::new(),
             later: (query, predicates, planning),
             criterion,
@@ -213,7 +213,11 @@ impl ReadProgress {
     /// Scores a row that has passed the filters.
     #[cold]
     pub(super) fn rank(&mut self, partition: &Partition, row: Option<&LiveRow<'_>>) -> Result<Next, CqlError> {
-        let Some(ranked) = self.search.as_mut().and_then(|search| search.ranked.as_mut()) else { return Ok(Next::Row) };
+        let Some(search) = self.search.as_deref_mut() else { return Ok(Next::Row) };
+        if let Some(page) = &mut search.page {
+            page.offer(&position_of(partition, row), &self.values, &self.operation.plan.clause.read_columns());
+        }
+        let Some(ranked) = &mut search.ranked else { return Ok(Next::Row) };
         let column = ranked.criterion.column();
         let shared =
             self.current.as_mut().filter(|_| self.operation.plan.info.column(column).kind == ColumnKind::Static);
@@ -235,8 +239,14 @@ impl ReadProgress {
     /// Prepares the next command after an answer, or builds the page if the search is over.
     pub(super) fn continue_ranking(&mut self) -> Result<(), CqlError> {
         self.continue_round();
-        let Some(search) = self.search.as_deref_mut().filter(|_| self.state == State::Done) else { return Ok(()) };
-        let Some(mut ranked) = search.ranked.take() else { return Ok(()) };
+        self.end_ranking();
+        self.continue_ranked_page()
+    }
+
+    /// If the present ranking has covered all targets, begins the next ranking or the page.
+    fn end_ranking(&mut self) {
+        let Some(search) = self.search.as_deref_mut().filter(|_| self.state == State::Done) else { return };
+        let Some(mut ranked) = search.ranked.take() else { return };
         let (query, predicates, planning) = ranked.later;
         ranked.finished.push(ranked.best);
         if !query.parts.is_empty() {
@@ -245,21 +255,14 @@ impl ReadProgress {
             search.restart();
             (self.target, self.resume, self.scan_start, self.current) = (0, None, None, None);
             self.state = State::Reading;
-            return Ok(());
+            return;
         }
-        let scored = ranked.finished.iter().flat_map(BestRows::rows);
+        let scored = |(rank, position, values)| ScoredRow { score: ranked.criterion.score(rank), position, values };
         let rows = match query.is_hybrid {
-            true => fuse(&ranked.finished),
-            false => scored.map(|(rank, _, values)| (ranked.criterion.score(rank), values)).collect(),
+            true => fuse(ranked.finished),
+            false => ranked.finished.into_iter().flat_map(BestRows::into_rows).map(scored).collect(),
         };
-        for (score, values) in rows.into_iter().take(query.limit as usize) {
-            for slot in &self.operation.plan.clause.score_slots {
-                self.operation.constants[*slot] = TermValue::Value(Bytes::copy_from_slice(&score.to_be_bytes()));
-            }
-            self.output.push(&self.operation, values)?;
-            check_size(self.output.size_bytes())?;
-        }
-        Ok(())
+        (search.listing, search.page) = (None, Some(RankedPage::new(rows, query.limit)));
     }
 
     fn continue_round(&mut self) {
