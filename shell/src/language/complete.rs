@@ -223,6 +223,8 @@ mod tests {
             ("SELECT * FROM ", "offers, orders, shop., system."),
             ("SELECT * FROM shop.or", "orders"),
             ("SELECT * FROM orders ", "ALLOW FILTERING, GROUP BY, LIMIT, ORDER BY, PER PARTITION LIMIT, WHERE"),
+            ("SELECT * FROM orders ORDER BY customer B", "BM25 OF"),
+            ("SELECT sc| FROM orders", "score("),
             ("SELECT cu| FROM orders", "current_date(, current_timestamp(, customer"),
             ("SELECT * FROM orders\nWHERE number = 1 AND cu", "customer"),
             ("INSERT INTO orders (number, t", "\"Total\""),

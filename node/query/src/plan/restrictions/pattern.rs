@@ -77,7 +77,7 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// Parses the right-hand side of LIKE. If a delimiter splits it, any of its tokens may match.
+    /// Parses the right-hand side of LIKE. If a delimiter splits it, all of its tokens must match.
     pub fn like(wire: &[u8], analysis: Option<Analysis>) -> Result<Pattern, CqlError> {
         let (anchor, text) = match wire {
             [b'%', text @ .., b'%'] => (Anchor::Anywhere, text),
@@ -113,19 +113,24 @@ impl Pattern {
     pub fn matches(&self, wire: &[u8]) -> bool {
         let value = String::from_utf8_lossy(wire);
         match &self.analysis {
-            Analysis::Tokens(analyzer) => analyzer.tokens(&value).iter().any(|token| self.is_in(token)),
-            Analysis::AllWords(words) => {
-                let mut found = vec![false; self.texts.len()];
-                words.for_each_word(&value, |word| match self.anchor {
-                    Anchor::Whole => self.place_of(word).into_iter().for_each(|at| found[at] = true),
-                    anchor => found
-                        .iter_mut()
-                        .zip(&self.texts)
-                        .for_each(|(found, text)| *found = *found || anchor.finds(text, word)),
-                });
-                !found.is_empty() && !found.contains(&false)
+            Analysis::Tokens(analyzer) if analyzer.delimiter.is_none() => self.is_in(&analyzer.fold(&value)),
+            Analysis::Tokens(analyzer) => {
+                self.is_all_in(|take| analyzer.tokens(&value).iter().for_each(|token| take(token)))
             }
+            Analysis::AllWords(words) => self.is_all_in(|take| words.for_each_word(&value, take)),
         }
+    }
+
+    /// Whether each text is in one of the tokens that `for_each_token` passes to its argument.
+    fn is_all_in(&self, for_each_token: impl FnOnce(&mut dyn FnMut(&str))) -> bool {
+        let mut found = vec![false; self.texts.len()];
+        for_each_token(&mut |token| match self.anchor {
+            Anchor::Whole => self.place_of(token).into_iter().for_each(|at| found[at] = true),
+            anchor => {
+                found.iter_mut().zip(&self.texts).for_each(|(found, text)| *found = *found || anchor.finds(text, token))
+            }
+        });
+        !found.is_empty() && !found.contains(&false)
     }
 
     fn place_of(&self, token: &str) -> Option<usize> {

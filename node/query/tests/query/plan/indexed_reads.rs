@@ -309,6 +309,10 @@ fn filters_compare_analysed_text_whichever_index_is_asked() {
         ("tags CONTAINS 'RED'", "1"),
         ("words LIKE 'up'", "1"),
         ("words LIKE 'up%'", "1 2"),
+        // As in Cassandra 5.0.9, a row needs all tokens of the pattern.
+        ("words LIKE 'down,up'", "1"),
+        ("words LIKE 'up,do%'", "1"),
+        ("words LIKE 'up,upper'", ""),
         ("a = 1 AND words LIKE 'down'", "1"),
     ] {
         assert_eq!(replicas.rows(&format!("SELECT a FROM t WHERE {relations}")), expected, "{relations}");
