@@ -149,6 +149,8 @@ pub enum Workload {
     Conditional,
     /// Conditional updates, all on one partition. Each request in flight stands for one client.
     ConditionalContended,
+    /// Transactions that move an amount between two of `--keys` accounts. Each request in flight stands for one client.
+    Transfers,
     /// Increments of counters.
     Counter,
     /// 70% reads of the newest 20 rows of a partition, against its clustering order; 30% writes.
@@ -306,6 +308,9 @@ impl BenchArgs {
         }
         if self.workload == Workload::Conditional && self.keys < u64::from(self.in_flight) {
             bail!("--workload conditional needs at least as many --keys as --in-flight, or its updates contend");
+        }
+        if self.workload == Workload::Transfers && self.keys < 2 {
+            bail!("--workload transfers needs at least two --keys");
         }
         let is_conditional = matches!(self.workload, Workload::Conditional | Workload::ConditionalContended);
         if is_conditional && self.distribution != Distribution::Uniform {

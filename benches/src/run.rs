@@ -20,6 +20,7 @@ use crate::workload::increments::Increments;
 use crate::workload::own::{self, Own, shapes};
 use crate::workload::points::Points;
 use crate::workload::time_series::TimeSeries;
+use crate::workload::transfers::Transfers;
 use crate::workload::ycsb::{self, Ycsb};
 
 /// Runs the load that the arguments describe, and reports its results.
@@ -47,6 +48,7 @@ pub async fn run(args: BenchArgs) -> Result<()> {
         Kind::Conditional | Kind::ConditionalContended => {
             run_workload(&args, Conditional::open(session, &args).await?).await
         }
+        Kind::Transfers => run_workload(&args, Transfers::open(session, &args).await?).await,
         Kind::Counter => run_workload(&args, Increments::open(session, &args).await?).await,
         _ => run_workload(&args, Points::open(session, &args).await?).await,
     }

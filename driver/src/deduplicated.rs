@@ -1,4 +1,4 @@
-//! Recognises the statements that the server deduplicates by request id: conditional writes and counter updates.
+//! Recognises the statements that the server deduplicates by request id: conditional writes, counter updates and transactions.
 //!
 //! The driver retries these statements after an unknown outcome. So in case of doubt a statement is not recognised: a
 //! list append that was taken for a counter update would be applied twice.
@@ -6,15 +6,18 @@
 use starling_cql_lite::ast::{
     AssignmentOperation, BatchKind, BatchStatementKind, ConstantKind, Statement, Term, TermKind, Update,
 };
-use starling_cql_lite::parser::parse_statement;
+use starling_cql_lite::parser::{parse_statement, parse_transaction};
 use starling_cql_lite::protocol::ColumnSpec as Column;
 use starling_cql_lite::types::CqlType;
 
 use crate::statement::first_word;
 
-/// Whether a statement is a conditional write or a counter update, or a batch that contains one. `variables` are its
+/// Whether a statement is a transaction, a conditional write or a counter update, or a batch that contains one. `variables` are its
 /// bind markers, as PREPARE has described them.
 pub(crate) fn is_deduplicated(cql: &str, variables: &[Column]) -> bool {
+    if first_word(cql).eq_ignore_ascii_case("BEGIN") && parse_transaction(cql).is_some() {
+        return true;
+    }
     if !is_worth_parsing(cql) {
         return false;
     }
@@ -99,6 +102,7 @@ mod tests {
         ] {
             assert!(with_markers(cql, &[]), "{cql}");
         }
+        assert!(is_deduplicated("begin transaction UPDATE t SET l += [1] WHERE k = 1; commit transaction", &[]));
         assert!(with_markers("UPDATE t SET c = c + ? WHERE k = ?", &[CqlType::Counter, CqlType::Int]));
     }
 

@@ -40,6 +40,22 @@ pub enum Flaw {
     WindowDropsSurvivors,
     /// A time window is created for times that have rows outside windows.
     WindowHidesOlderRows,
+    /// The round that applies a transaction's write may have a ballot below the write's timestamp.
+    ApplyBelowStamp,
+    /// A proposal that only changes a lock counts as settled, like an empty proposal.
+    LockIsNoWrite,
+    /// Locks do not hold back the watermark of the decisions, which are then purged too early.
+    DecisionOutlivedByLock,
+    /// A coordinator commits after its deadline.
+    CommitAfterDeadline,
+    /// A committed write is refused if its key in a view is too long.
+    ApplyChecksViewKeys,
+    /// A request that waits for a lock stays at the head of its coordinator's queue.
+    WaiterKeepsQueue,
+    /// A read-only transaction does not check that its partitions are unchanged.
+    ReadOnlyReadsOnce,
+    /// A restore leaves out the committed writes whose partitions are still locked.
+    RestoreIgnoresLocks,
 }
 
 #[cfg(feature = "planted")]

@@ -1,6 +1,6 @@
 //! The parts of a table's definition that decide which statements COPY and `migrate` can write its rows with.
 
-use starling_cql_lite::ast::{Constraint, Statement};
+use starling_cql_lite::ast::{Constraint, Property, PropertyValue, Statement};
 use starling_cql_lite::parser::parse_statement;
 use starling_driver::{CqlError, DriverError, Session};
 
@@ -12,6 +12,8 @@ pub(crate) struct TableRules {
     pub required: Vec<String>,
     /// A row of a compact table may lack its last clustering columns.
     pub is_compact: bool,
+    /// A table with `transactional_mode` refuses USING TIMESTAMP.
+    pub is_transactional: bool,
 }
 
 impl TableRules {
@@ -40,8 +42,13 @@ impl TableRules {
             constrained: names(|constraints| !constraints.is_empty()),
             required: names(|constraints| constraints.contains(&Constraint::NotNull)),
             is_compact: table.compact_storage,
+            is_transactional: table.properties.iter().any(enables_transactions),
         }
     }
+}
+
+fn enables_transactions(Property { name, value }: &Property) -> bool {
+    name.name == "transactional_mode" && matches!(value, PropertyValue::Constant(mode) if mode.to_string() != "'off'")
 }
 
 /// Cassandra describes a compact table inside a comment.

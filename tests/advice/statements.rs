@@ -35,7 +35,7 @@ fn the_cql_that_is_advised_for_sql_does_the_same() {
 
     shell.ok("CREATE TABLE t (a int PRIMARY KEY, b int)");
     let insert = between(&shell.error("INSERT INTO t VALUES (1, 2)"), "in CQL: ", ".");
-    let batch = between(&shell.error("BEGIN;"), "Use ", ",")
+    let batch = between(&shell.error("BEGIN;"), "reading, use ", ",")
         .replace("...", "UPDATE t SET b = 5 WHERE a = 1; DELETE FROM t WHERE a = 3;");
     for (sql, advice, cql, rows) in [
         ("INSERT INTO t VALUES (1, 2)", "name its columns", &insert[..], "1,2"),

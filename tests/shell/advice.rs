@@ -43,7 +43,10 @@ fn sql_gets_a_sentence_that_says_what_to_write_in_cql() {
         ("SELECT k, desc FROM order", "reserved"),
         ("SELECT * FROM t WHERE order = 1", "reserved"),
         ("INSERT INTO t (from, to) VALUES (1, 2)", "reserved"),
-        ("COMMIT", "BEGIN BATCH"),
+        ("COMMIT", "BEGIN TRANSACTION LET"),
+        ("BEGIN TRANSACTION IF a.v = 1 OR a.v = 2 THEN END IF COMMIT TRANSACTION", "joined with AND"),
+        ("BEGIN TRANSACTION IF a.v = 1 THEN DELETE FROM t WHERE k = 1; ELSE END IF COMMIT TRANSACTION", "no ELSE"),
+        ("BEGIN TRANSACTION DELETE FROM t WHERE k = 1; SELECT a.v; COMMIT TRANSACTION", "in this order"),
         ("SELECT * FORM t", "Did you mean FROM?"),
     ] {
         let error = shell.error(statement);

@@ -288,7 +288,7 @@ fn views_and_streams_are_listed_and_statements_say_what_they_have_done() {
     assert!(described.contains("AND cdc = true;"), "{described}");
     terminal.run("DESCRIBE MATERIALIZED VIEWS", "│ by_number │ orders");
     terminal.run("SHOW STREAMS", "│ orders");
-    terminal.run("BEGIN;", "Use BEGIN BATCH ...\nAPPLY BATCH");
+    terminal.run("BEGIN;", "A transaction is one statement");
     terminal.wait_for("the name of the stream", |screen| {
         let is_complete = screen.ends_with("FROM orders_changes");
         terminal.type_in(if is_complete { "" } else { "\x15SELECT * FROM orders_\t" });

@@ -32,7 +32,7 @@ impl Report<'_> {
             self.latency_line(&mut out, kind, &latency);
         }
         if let Some(share) = self.outcome.slowest_client_share
-            && self.args.workload == Workload::ConditionalContended
+            && matches!(self.args.workload, Workload::ConditionalContended | Workload::Transfers)
         {
             let (clients, percent) = (self.args.in_flight, 100.0 * share);
             let _ = writeln!(out, "the slowest of {clients} clients completed {percent:.0}% of an equal share");

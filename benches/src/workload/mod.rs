@@ -6,6 +6,7 @@ mod insertions;
 pub mod own;
 pub mod points;
 pub mod time_series;
+pub mod transfers;
 mod values;
 pub mod ycsb;
 

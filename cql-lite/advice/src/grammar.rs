@@ -5,12 +5,12 @@ use starling_cql_lite::parser::syntax_error;
 
 /// Keywords, and phrases whose words the parser only accepts together.
 const KEYWORDS: &str = "ADD, ALL KEYSPACES, ALL PERMISSIONS, ALL ROLES, ALLOW FILTERING, ALTER, ANALYZE, AND, ANN OF, APPLY BATCH, AS, ASC, \
-    ATTACH, AUTHORIZE, BATCH, BEGIN, BETWEEN, BM25 OF, BY, CHECK, CLUSTER, CLUSTERING ORDER BY, CONTAINS, COUNTER, CREATE, CUSTOM INDEX, \
-    DEFAULT, DELETE, DESC, DESCRIBE, DETACH, DISTINCT, DROP, EXISTS, EXPLAIN, FALSE, FILTERING, FROM, GRANT, GROUP BY, IF, IN, INDEX, INSERT, \
-    INTERNALS, INTO, IS NOT NULL, JSON, KEY, KEYSPACE, KEYSPACES, LIKE, LIMIT, LIST, LOGIN, MASKED WITH, MATERIALIZED VIEW, \
+    ATTACH, AUTHORIZE, BATCH, BEGIN, BETWEEN, BM25 OF, BY, CHECK, CLUSTER, CLUSTERING ORDER BY, COMMIT TRANSACTION, CONTAINS, COUNTER, CREATE, CUSTOM INDEX, \
+    DEFAULT, DELETE, DESC, DESCRIBE, DETACH, DISTINCT, DROP, END IF, EXISTS, EXPLAIN, FALSE, FILTERING, FROM, GRANT, GROUP BY, IF, IN, INDEX, INSERT, \
+    INTERNALS, INTO, IS NOT NULL, JSON, KEY, KEYSPACE, KEYSPACES, LET, LIKE, LIMIT, LIST, LOGIN, MASKED WITH, MATERIALIZED VIEW, \
     MODIFY, NOT, NULL, OF, ON, \
     OPTIONS, ORDER BY, PASSWORD, PER PARTITION LIMIT, PERMISSIONS, PRIMARY KEY, RENAME, REVOKE, ROLE, ROLES, SCHEMA, SELECT, \
-    SERVICE LEVEL, SERVICE LEVELS, SET, STATIC, SUPERUSER, TABLE, TABLES, TIMESTAMP, TO, TRUE, TRUNCATE, TTL, TYPE, TYPES, UNLOGGED, UNSET, UPDATE, USE, \
+    SERVICE LEVEL, SERVICE LEVELS, SET, STATIC, SUPERUSER, TABLE, TABLES, THEN, TIMESTAMP, TO, TRANSACTION, TRUE, TRUNCATE, TTL, TYPE, TYPES, UNLOGGED, UNSET, UPDATE, USE, \
     USER, USERS, USING, VALUES, VIEW, WHERE, WITH";
 
 /// Keywords that are also valid names, each with the word after which it is worth offering.
@@ -33,7 +33,7 @@ pub const FUNCTIONS: &str = "avg( cast( count( current_date( current_timestamp( 
     score( similarity_cosine( sum( to_date( to_json( to_timestamp( token( ttl( uuid( writetime(";
 
 /// The most common options of tables, separated by spaces.
-pub const TABLE_OPTIONS: &str = "cdc comment compaction compression default_time_to_live gc_grace_seconds per_partition_rate_limit read_repair speculative_retry";
+pub const TABLE_OPTIONS: &str = "cdc comment compaction compression default_time_to_live gc_grace_seconds per_partition_rate_limit read_repair speculative_retry transactional_mode";
 
 /// A name that is no keyword.
 const ANY_NAME: &str = "zzzz";

@@ -2,13 +2,17 @@
 
 use starling_cql_lite::lexer::TokenKind;
 use starling_cql_lite::lexer::keyword::is_reserved;
-use starling_cql_lite::parser::parse_statement;
+use starling_cql_lite::parser::syntax_error;
 
 use crate::{Word, place, words};
 
 const VIEW: &str = "CQL has only materialized views, which show a table under another primary key: CREATE MATERIALIZED VIEW by_email AS \
     SELECT * FROM users WHERE email IS NOT NULL AND id IS NOT NULL PRIMARY KEY (email, id);";
-const TRANSACTION: &str = "CQL has no transactions of several statements. Use BEGIN BATCH ... APPLY BATCH, or a condition such as IF NOT EXISTS.";
+const TRANSACTION: &str = "A transaction is one statement in CQL, on tables WITH transactional_mode = 'full': BEGIN TRANSACTION \
+    LET old = (SELECT b FROM t WHERE a = 1); IF old.b >= 5 THEN UPDATE t SET b -= 5 WHERE a = 1; UPDATE t SET b += 5 WHERE a = 2; \
+    END IF COMMIT TRANSACTION; To write without reading, use BEGIN BATCH ... APPLY BATCH, on any table.";
+const ELSE: &str =
+    "A transaction has no ELSE. Let it SELECT the values that decide, and send a second transaction if necessary.";
 const RESERVED: &str = "This word is reserved in CQL. To use it as a name, write it in double quotes, as in \"order\".";
 
 /// Phrases of SQL, with `|` between alternatives, and the advice for them. `#` stands for a number, and `"` for a quoted name.
@@ -86,6 +90,9 @@ pub fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> 
     if begins_with(&words, "create materialized view") && !words.iter().any(|word| word.is("join")) {
         return (at == words.len() || words[at].text == ";").then_some(VIEW);
     }
+    if begins_with(&words, "begin transaction") && words.len() > 3 {
+        return for_transaction(&words, at);
+    }
     // In `LEFT OUTER JOIN`, or after a table's alias, the error is further ahead of the word that tells.
     let reach = |phrase: &str| if phrase == "join" { words.len() } else { words.len().min(at + 2) };
     let is_near = |phrase: &str| {
@@ -93,6 +100,20 @@ pub fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> 
     };
     let found = PHRASES.iter().find(|(phrases, _)| phrases.split('|').any(is_near));
     found.map(|(_, advice)| *advice).or_else(|| for_missing_clause(&words, at))
+}
+
+/// `at` is the index of the word with the error.
+fn for_transaction(words: &[Word<'_>], at: usize) -> Option<&'static str> {
+    Some(match words.get(at).map(|word| word.text.to_ascii_lowercase()).as_deref() {
+        Some("else") => ELSE,
+        Some("or") => "The conditions of a transaction can only be joined with AND.",
+        Some("let" | "select" | "if") => {
+            "A transaction has its parts in this order: each LET, one SELECT, one IF, and the writes."
+        }
+        Some(";") if at == 2 => TRANSACTION,
+        _ if at > 0 && words[at - 1].is("commit") => "Write COMMIT TRANSACTION.",
+        _ => return None,
+    })
 }
 
 /// Whether the statement's only mistake is that it uses reserved words as names. The first error is at `offset`.
@@ -105,7 +126,7 @@ fn parses_with_quotes(statement: &str, mut offset: usize) -> bool {
         let word = words(&text).iter().find(|word| word.start == offset).map(|word| word.text.to_ascii_lowercase());
         let Some(word) = word.filter(|word| is_reserved(word)) else { break };
         text.replace_range(offset..offset + word.len(), &format!("\"{word}\""));
-        let Err(error) = parse_statement(&text) else { return true };
+        let Some(error) = syntax_error(&text) else { return true };
         offset = place::offset(&text, &error.to_string()).unwrap_or(text.len());
     }
     false

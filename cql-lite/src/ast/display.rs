@@ -22,6 +22,9 @@ impl Display for TermKind {
             TermKind::UserType(fields) => pairs(formatter, fields),
             TermKind::Tuple(terms) => between(formatter, '(', terms, ')'),
             TermKind::Function(call) => {
+                if let Some((_, text)) = call.as_reference() {
+                    return formatter.write_str(text);
+                }
                 call.name.fmt(formatter)?;
                 between(formatter, '(', &call.arguments, ')')
             }

@@ -13,6 +13,8 @@ pub mod select;
 #[doc(hidden)]
 pub mod service_level;
 pub mod term;
+#[doc(hidden)]
+pub mod transaction;
 pub mod type_name;
 
 pub use access::*;

@@ -1,6 +1,7 @@
 //! The parser's position in the text, and the basic steps that all grammar rules are made of.
 
 use crate::ast::Position;
+use crate::ast::transaction::Reference;
 use crate::lexer::{Lexer, Token, TokenKind};
 
 use super::SyntaxError;
@@ -27,17 +28,30 @@ pub(super) struct Parser<'a> {
     /// Number of tokens read.
     pub(super) tokens: usize,
     /// Position at which the statement exceeded [`MAX_TOKENS`].
-    pub(super) too_long_at: Option<Position>,
+    too_long_at: Option<Position>,
     depth: usize,
     operators: usize,
     pub(super) markers: Vec<Option<String>>,
+    /// The references of a transaction, and whether the next term may be one.
+    pub(super) references: Vec<Reference>,
+    pub(super) takes_references: bool,
 }
 
 impl<'a> Parser<'a> {
     pub(super) fn new(text: &'a str) -> Self {
         let mut lexer = Lexer::new(text);
         let token = lexer.next_token();
-        Self { lexer, token, tokens: 0, too_long_at: None, depth: 0, operators: 0, markers: Vec::new() }
+        Self {
+            lexer,
+            token,
+            tokens: 0,
+            too_long_at: None,
+            depth: 0,
+            operators: 0,
+            markers: Vec::new(),
+            references: Vec::new(),
+            takes_references: false,
+        }
     }
 
     /// The next token, which has not been consumed.
@@ -75,6 +89,19 @@ impl<'a> Parser<'a> {
     pub(super) fn ahead<const N: usize>(&self) -> [Token; N] {
         let mut lexer = self.lexer;
         std::array::from_fn(|_| lexer.next_token())
+    }
+
+    pub(super) fn has_word_before_semicolon(&self, word: &str) -> bool {
+        let mut lexer = self.lexer;
+        std::iter::repeat_with(|| lexer.next_token())
+            .take_while(|token| !matches!(token.kind, TokenKind::Semicolon | TokenKind::Eof))
+            .any(|token| self.is_word(token, word))
+    }
+
+    /// Fails if the statement has exceeded [`MAX_TOKENS`].
+    pub(super) fn check_length(&self) -> Parsed<()> {
+        let message = || format!("statement of more than {MAX_TOKENS} words, constants and signs: bind values instead");
+        self.too_long_at.map_or(Ok(()), |position| Err(SyntaxError::at(position, message())))
     }
 
     /// Kind of the token after the next one.

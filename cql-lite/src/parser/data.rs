@@ -115,21 +115,26 @@ impl Parser<'_> {
         let using = self.optional_using()?;
         let mut statements = Vec::new();
         while !self.accept_word("apply") {
-            let position = self.position();
-            let kind = if self.at_word("insert") {
-                BatchStatementKind::Insert(self.insert()?)
-            } else if self.at_word("update") {
-                BatchStatementKind::Update(self.update()?)
-            } else if self.at_word("delete") {
-                BatchStatementKind::Delete(self.delete()?)
-            } else {
-                return Err(self.mismatched("K_APPLY"));
-            };
-            statements.push(BatchStatement { kind, position });
+            statements.push(self.optional_write()?.ok_or_else(|| self.mismatched("K_APPLY"))?);
             self.accept(TokenKind::Semicolon);
         }
         self.expect_word("batch")?;
         Ok(Batch { kind, using, statements })
+    }
+
+    /// An INSERT, UPDATE or DELETE, if one begins here.
+    pub(super) fn optional_write(&mut self) -> Parsed<Option<BatchStatement>> {
+        let position = self.position();
+        let kind = if self.at_word("insert") {
+            BatchStatementKind::Insert(self.insert()?)
+        } else if self.at_word("update") {
+            BatchStatementKind::Update(self.update()?)
+        } else if self.at_word("delete") {
+            BatchStatementKind::Delete(self.delete()?)
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(BatchStatement { kind, position }))
     }
 
     pub(super) fn truncate(&mut self) -> Parsed<QualifiedName> {

@@ -21,6 +21,7 @@ mod selector;
 mod service_level;
 mod statement;
 mod term;
+mod transaction;
 mod type_name;
 
 pub use cursor::{MAX_NESTING, MAX_TOKENS};
@@ -29,6 +30,7 @@ pub use script::{Script, ScriptStatement, split_statements};
 
 use crate::ast::ParsedStatement;
 use crate::ast::service_level::LevelStatement;
+use crate::ast::transaction::Transaction;
 use cursor::Parser;
 
 /// Parses one statement; semicolons at its end are allowed.
@@ -60,8 +62,17 @@ pub fn parse_level_statement(text: &str) -> Option<Result<LevelStatement, Syntax
     Parser::new(text).begins_level_statement().then(|| Parser::new(text).only_level_statement())
 }
 
+/// Parses BEGIN TRANSACTION, which [`parse_statement`] refuses. `None` if the text begins as another statement.
+#[doc(hidden)]
+pub fn parse_transaction(text: &str) -> Option<Result<Transaction, SyntaxError>> {
+    Parser::new(text).begins_transaction().then(|| Parser::new(text).only_transaction())
+}
+
 /// The syntax error of a statement of any kind, if it has one.
 #[doc(hidden)]
 pub fn syntax_error(text: &str) -> Option<SyntaxError> {
+    if let Some(parsed) = parse_transaction(text) {
+        return parsed.err();
+    }
     parse_level_statement(text).map_or_else(|| parse_statement(text).err(), Result::err)
 }

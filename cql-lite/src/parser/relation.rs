@@ -12,6 +12,8 @@ impl Parser<'_> {
     /// The WHERE clause, including the word WHERE.
     pub(super) fn where_clause(&mut self) -> Parsed<Vec<Relation>> {
         self.expect_word("where")?;
+        // A transaction has to know its rows before it reads any of them.
+        self.takes_references = false;
         let mut relations = vec![self.relation()?];
         while self.accept_word("and") {
             relations.push(self.relation()?);
@@ -132,7 +134,7 @@ impl Parser<'_> {
         Ok(InValues::List(self.items_until(TokenKind::RightParen, value)?))
     }
 
-    fn comparison(&mut self) -> Parsed<Operator> {
+    pub(super) fn comparison(&mut self) -> Parsed<Operator> {
         self.accept_comparison().ok_or_else(|| self.unexpected())
     }
 

@@ -21,7 +21,7 @@ pub struct ScriptStatement<'a> {
     pub offset: usize,
 }
 
-/// Splits a script at the semicolons that end statements; those in strings, quoted names, comments and batches do not.
+/// Splits a script at the semicolons that end statements; those in strings, quoted names, comments, batches and transactions do not.
 /// The statements need not be valid.
 pub fn split_statements(script: &str) -> Script<'_> {
     let mut lexer = Lexer::new(script);
@@ -34,7 +34,7 @@ pub fn split_statements(script: &str) -> Script<'_> {
         }
         let text = script.get(token.start..token.end).unwrap_or_default();
         match &mut current {
-            Some(statement) if token.kind == TokenKind::Semicolon && !statement.in_batch => {
+            Some(statement) if token.kind == TokenKind::Semicolon && statement.is_ended_by_semicolon() => {
                 found.statements.push(statement.text_in(script));
                 current = None;
             }
@@ -51,32 +51,55 @@ pub fn split_statements(script: &str) -> Script<'_> {
 struct Current {
     start: usize,
     end: usize,
-    tokens: usize,
-    /// Whether it may still turn out to be a batch: its first word is BEGIN, followed only by UNLOGGED or COUNTER so
-    /// far.
-    begins: bool,
-    in_batch: bool,
-    /// Whether the last token was APPLY.
-    applies: bool,
+    place: Place,
+}
+
+/// Where the last token stands, as far as that decides whether a semicolon ends the statement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Start,
+    /// After BEGIN, and perhaps UNLOGGED or COUNTER.
+    Begin,
+    Batch,
+    Apply,
+    /// Right after BEGIN TRANSACTION. A semicolon here is a habit from SQL, and ends the statement, so that the user gets advice.
+    Opening,
+    Transaction,
+    /// After a dot in a transaction, where COMMIT is a name.
+    Dot,
+    Commit,
+    Other,
 }
 
 impl Current {
     fn new(token: Token, text: &str) -> Self {
-        let begins = is_word(token, text, "begin");
-        Self { start: token.start, end: token.end, tokens: 1, begins, in_batch: false, applies: false }
+        let mut current = Self { start: token.start, end: token.end, place: Place::Start };
+        current.push(token, text);
+        current
     }
 
     fn push(&mut self, token: Token, text: &str) {
         self.end = token.end;
-        self.tokens += 1;
         let is = |word| is_word(token, text, word);
-        if self.begins {
-            self.in_batch = is("batch");
-            self.begins = self.tokens == 2 && (is("unlogged") || is("counter"));
-        } else if self.in_batch {
-            self.in_batch = !(self.applies && is("batch"));
-            self.applies = is("apply");
-        }
+        self.place = match self.place {
+            Place::Start if is("explain") => Place::Start,
+            Place::Start if is("begin") => Place::Begin,
+            Place::Begin if is("unlogged") || is("counter") => Place::Begin,
+            Place::Begin if is("batch") => Place::Batch,
+            Place::Begin if is("transaction") => Place::Opening,
+            Place::Start | Place::Begin | Place::Other => Place::Other,
+            Place::Apply if is("batch") => Place::Other,
+            Place::Batch | Place::Apply if is("apply") => Place::Apply,
+            Place::Batch | Place::Apply => Place::Batch,
+            Place::Commit if is("transaction") => Place::Other,
+            Place::Opening | Place::Transaction | Place::Commit if is("commit") => Place::Commit,
+            _ if token.kind == TokenKind::Dot => Place::Dot,
+            Place::Opening | Place::Transaction | Place::Dot | Place::Commit => Place::Transaction,
+        };
+    }
+
+    fn is_ended_by_semicolon(&self) -> bool {
+        !matches!(self.place, Place::Batch | Place::Apply | Place::Transaction | Place::Dot)
     }
 
     fn text_in<'a>(&self, script: &'a str) -> ScriptStatement<'a> {

@@ -3,18 +3,13 @@
 use crate::ast::{Explain, ParsedStatement, Statement};
 use crate::lexer::TokenKind;
 
-use super::SyntaxError;
-use super::cursor::{MAX_TOKENS, Parsed, Parser};
+use super::cursor::{Parsed, Parser};
 
 impl Parser<'_> {
     /// Parses a single statement, which must end with the text.
     pub(super) fn only_statement(mut self) -> Parsed<ParsedStatement> {
         let parsed = self.statement_to_the_end();
-        if let Some(position) = self.too_long_at {
-            let message =
-                format!("statement of more than {MAX_TOKENS} words, constants and signs: bind values instead");
-            return Err(SyntaxError::at(position, message));
-        }
+        self.check_length()?;
         Ok(ParsedStatement { statement: parsed?, markers: self.markers, tokens: self.tokens })
     }
 

@@ -83,6 +83,7 @@ impl Parser<'_> {
                 let arguments = self.items_until(TokenKind::RightParen, Self::term)?;
                 TermKind::Function(FunctionCall { name, arguments })
             }
+            _ if self.takes_references && self.second_kind() == TokenKind::Dot => return self.reference_term(),
             _ => return Err(self.unexpected()),
         };
         Ok(Term { kind, position })

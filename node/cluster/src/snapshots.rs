@@ -156,7 +156,10 @@ pub fn tables_of(schema: &Schema, names: &[String]) -> Vec<TableId> {
             None => table.keyspace == *name,
         })
     };
-    schema.tables().filter(|table| is_named(table)).map(|table| table.table.id).collect()
+    let named = || schema.tables().filter(|table| is_named(table));
+    // A restore needs the locks and the decisions to make transactions whole.
+    let state = named().filter_map(|table| table.transaction_state()).flatten().map(|state| state.id);
+    named().map(|table| table.table.id).chain(std::collections::BTreeSet::from_iter(state)).collect()
 }
 
 /// Records that a member has uploaded its checkpoint of a snapshot to the backup location.

@@ -2,6 +2,8 @@
 
 mod admin;
 mod after_snapshot;
+#[doc(hidden)]
+pub mod attempt;
 mod inbox;
 mod trace;
 mod transaction;

@@ -46,8 +46,10 @@ pub(super) fn first_item(text: &str) -> Option<Found> {
         let token = lexer.next_token();
         match token.kind {
             TokenKind::Eof => return Some(found(last, text.len(), is_describe && parses(last))),
-            // Semicolons inside a batch do not end it.
-            TokenKind::Semicolon if may_be_whole || is_word(text, last, "batch") => {
+            // Semicolons inside a batch or a transaction do not end it.
+            TokenKind::Semicolon
+                if may_be_whole || ["batch", "transaction", "commit"].iter().any(|word| is_word(text, last, word)) =>
+            {
                 if split_statements(&text[first.start..token.end]).rest.is_none() {
                     return Some(found(last, token.end, true));
                 }

@@ -13,13 +13,14 @@ const CREATIONS: [&str; 6] = [
     "CREATE MATERIALIZED VIEW ",
 ];
 pub(super) const RATE_LIMIT: &str = "per_partition_rate_limit";
-/// Options of Cassandra 6, of Cassandra 3 and of ScyllaDB that have no meaning in Starling, and the rate limit, which would throttle the copy.
+pub(super) const TRANSACTIONAL_MODE: &str = "transactional_mode";
+/// Options of Cassandra 6, of Cassandra 3 and of ScyllaDB that have no meaning in Starling, and two that would hinder the copy.
 const FOREIGN_OPTIONS: [&str; 10] = [
     RATE_LIMIT,
     "auto_repair",
     "fast_path",
     "transactional_migration_from",
-    "transactional_mode",
+    TRANSACTIONAL_MODE,
     "dclocal_read_repair_chance",
     "read_repair_chance",
     "paxos_grace_seconds",

@@ -7,6 +7,7 @@ use starling_driver::{CqlError, DriverError, QueryOptions, Session, Value};
 use super::layout::{Layout, Storage};
 use super::objects::{Kind, Object};
 use super::{Clusters, persevere};
+use crate::table_rules::TableRules;
 
 /// Checks that the table can be read on the source and, if it `exists` on the target, that it can be written there.
 pub(super) async fn of_table(
@@ -23,6 +24,13 @@ pub(super) async fn of_table(
         return Ok(());
     }
     table.check_target(target).await?;
+    if TableRules::read(target, &table.name.cql()).await.is_ok_and(|rules| rules.is_transactional) {
+        return Err(format!(
+            "the table {} has transactional_mode on the target, so write times cannot be kept. Create it without that option, and \
+             set the option after the last copy",
+            table.name
+        ));
+    }
     if table.slots.iter().any(|slot| matches!(slot.storage, Storage::List | Storage::Counter)) {
         persevere(|| target.query(&select, &no_rows, &options)).await.map_err(|error| unreadable("target", error))?;
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use starling_driver::{DriverError, Session};
 
-use super::described::{self, RATE_LIMIT, UserTypes};
+use super::described::{self, RATE_LIMIT, TRANSACTIONAL_MODE, UserTypes};
 use super::layout::{Layout, TableName};
 use super::objects::{self, Id, Kind, Object};
 use super::{Clusters, MigrateCommand, copy, counted, masks, obstacles, printable};
@@ -91,6 +91,7 @@ impl Plan {
         while let Some(row) = described.next_row().await? {
             let (kind, name): (String, String) = (row.get("type")?, described::unquoted(&row.get::<String>("name")?));
             let (full_name, text) = (format!("{keyspace}.{name}"), row.get::<String>("create_statement")?);
+            let is_transactional = TableRules::of(&text).is_transactional;
             let (text, foreign) = described::without_foreign_options(uncommented(&text));
             let object = |kind: Kind, needs: &[Id]| {
                 let statement = described::runnable(&text, UserTypes { names: &types, columns: &[] });
@@ -129,7 +130,9 @@ impl Plan {
                     if foreign.contains(&RATE_LIMIT) {
                         self.left_out.push(format!("the {RATE_LIMIT} of {full_name}, which would slow down the copy"));
                     }
-                    self.foreign_options.extend(foreign.into_iter().filter(|name| *name != RATE_LIMIT));
+                    self.leave_out_mode(is_transactional.then_some(&full_name));
+                    let is_unknown = |name: &&str| ![RATE_LIMIT, TRANSACTIONAL_MODE].contains(name);
+                    self.foreign_options.extend(foreign.into_iter().filter(is_unknown));
                     needs.extend(matches!(object.id.0, Kind::Keyspace | Kind::Type).then(|| object.id.clone()));
                     self.objects.push(object);
                 }
@@ -137,6 +140,12 @@ impl Plan {
             }
         }
         self.add_triggers(source, keyspace).await
+    }
+
+    fn leave_out_mode(&mut self, table: Option<&String>) {
+        self.left_out.extend(table.map(|table| {
+            format!("the {TRANSACTIONAL_MODE} of {table}, with which write times cannot be kept: set it with ALTER TABLE after the last copy")
+        }));
     }
 
     async fn add_triggers(&mut self, source: &Session, keyspace: &str) -> Result<(), DriverError> {

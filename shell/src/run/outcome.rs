@@ -18,6 +18,11 @@ fn sentence(words: &[Word<'_>], keyspace: Option<&str>, has_changed_schema: bool
         "update" => format!("Updated {}", table()?),
         "delete" => format!("Deleted any matching data from {}", table()?),
         "truncate" if !words.get(1)?.is("columnfamily") => format!("Deleted all rows of {}", table()?),
+        // Without a SELECT, the server does not say whether the condition has held.
+        "begin" if words.get(1)?.is("transaction") && words.iter().any(|word| word.is("if")) => {
+            "Committed the transaction. To see whether its condition holds, let it SELECT the tested values".to_owned()
+        }
+        "begin" if words.get(1)?.is("transaction") => "Committed the transaction".to_owned(),
         "begin" => "Applied the batch".to_owned(),
         "grant" => "Granted".to_owned(),
         "revoke" => "Revoked".to_owned(),

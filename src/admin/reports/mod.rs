@@ -30,6 +30,8 @@ pub enum ReportCommand {
     /// List the partitions that got the most reads and writes in the last minute.
     #[command(alias = "hotpartitions")]
     Toppartitions(requests::HotArguments),
+    /// List the partitions at which transactions have waited, or have found abandoned locks.
+    Contention(Selection),
     /// List the latest requests that took longer than slow_query_log_timeout, slowest first.
     Slowqueries(Selection),
     /// List the statements that took the most time in total, without their values.
@@ -54,6 +56,7 @@ pub fn run(node: &Endpoint, command: &ReportCommand) -> Result<()> {
         ReportCommand::Tablestorage(arguments) => tables::storage(node, arguments),
         ReportCommand::Largepartitions(arguments) => tables::large_partitions(node, arguments),
         ReportCommand::Toppartitions(arguments) => requests::hot_partitions(node, arguments),
+        ReportCommand::Contention(selection) => requests::contended_partitions(node, selection),
         ReportCommand::Slowqueries(selection) => requests::slow_requests(node, selection),
         ReportCommand::Statements(selection) => requests::statements(node, selection),
         ReportCommand::Clientstats(arguments) => requests::clients(node, arguments),

@@ -46,6 +46,19 @@ pub(super) fn hot_partitions(node: &Endpoint, HotArguments { selection }: &HotAr
     report.show(&selection.output, &COLUMNS, ["No partition was read or written often in the last minute.", ""])
 }
 
+pub(super) fn contended_partitions(node: &Endpoint, selection: &Selection) -> Result<()> {
+    const COLUMNS: [Column; 4] = [
+        Column::text("Table", "table"),
+        Column::number("Waits", "waits"),
+        Column::number("Abandoned locks", "abandoned_locks"),
+        Column::text("Partition key", "partition_key"),
+    ];
+    let mut report = Report::fetch_named(node, "contended_partitions", &selection.names)?;
+    report.merge(&["table", "partition_key", "partition_token"], &["waits", "abandoned_locks"], &[]);
+    report.sort_descending("waits");
+    report.show(&selection.output, &COLUMNS, ["No transaction has waited in the last five minutes.", ""])
+}
+
 pub(super) fn slow_requests(node: &Endpoint, selection: &Selection) -> Result<()> {
     const COLUMNS: [Column; 8] = [
         Column::duration("Took", "duration_us"),

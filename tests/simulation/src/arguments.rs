@@ -38,6 +38,9 @@ pub struct Arguments {
     /// The scenario `mixed` checks neither availability nor moving rows, as in the searches for planted bugs.
     #[arg(long)]
     pub without_probes: bool,
+    /// In the scenario `mixed`, every seed has transactions over partitions, and no other workload.
+    #[arg(long, conflicts_with_all = ["incident", "views", "with_streams"])]
+    pub bank: bool,
     /// In the scenario `mixed`, every seed has this incident, and only checks availability.
     #[arg(long, value_enum, conflicts_with_all = ["without_probes", "views"])]
     pub incident: Option<Incident>,
@@ -210,6 +213,7 @@ impl Arguments {
             views: self.views,
             lacks_probes: self.without_probes,
             has_only_readings: false,
+            has_only_bank: self.bank,
             incident: self.incident,
         }
     }
@@ -248,10 +252,11 @@ impl Arguments {
             None if self.without_probes => " --without-probes".into(),
             None => String::new(),
         };
+        let bank = if self.bank { " --bank" } else { "" };
         let plant = self.plant.map_or(String::new(), |bug| format!(" --plant {}", bug.name()));
         let focus = self.focus.map_or(String::new(), |focus| format!(" --focus {}", focus.name()));
         format!(
-            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{streams}{views}{probes}{plant}{focus}",
+            "starling-simulation{scenario} --seed {seed} --seconds {}{calm}{streams}{views}{probes}{bank}{plant}{focus}",
             self.seconds(self.scenario)
         )
     }

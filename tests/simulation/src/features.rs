@@ -33,6 +33,8 @@ pub enum Feature {
     MovingRows,
     /// A time series with TTLs, which is stored in time windows.
     TimeWindows,
+    /// Transactions over several partitions.
+    Bank,
     /// Requests must succeed during faults.
     Availability,
     /// Tables and columns are created and dropped.

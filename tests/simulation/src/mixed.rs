@@ -15,7 +15,7 @@ use crate::model_clients::give_models;
 use crate::nemesis::{self, Fault};
 use crate::random::Random;
 use crate::shape::{Clocks, Shape};
-use crate::workloads::{INBOX, READINGS, STREAMS, VIEWS, WORKLOADS, Workload};
+use crate::workloads::{BANK, INBOX, READINGS, STREAMS, VIEWS, WORKLOADS, Workload};
 use crate::world::{Event, RunOptions, World};
 
 /// Faults and the operator's pauses take a third of their usual time, because a run is short.
@@ -198,6 +198,11 @@ impl World {
                 drawn.push(READINGS(&mut random, &mut shape));
                 break (shape, drawn);
             }
+            if options.has_only_bank {
+                shape.is_upgraded = false;
+                drawn.push(BANK(&mut random, &mut shape));
+                break (shape, drawn);
+            }
             let (has_others, has_streams) = (options.views != ViewLoad::Only, options.has_streams);
             if has_others && !options.lacks_probes && draw_incident(&mut random, &mut shape, options.incident) {
                 drawn.push(Probes::drawn(&mut random, &mut shape));
@@ -207,9 +212,12 @@ impl World {
             let streams = (has_streams || has_others && !options.lacks_streams).then_some((&STREAMS, has_streams));
             let views = (options.views != ViewLoad::Off).then_some((&VIEWS, has_streams && !has_others));
             let inbox = (options.views != ViewLoad::Off && !options.lacks_probes).then_some((&INBOX, false));
-            let readings = (has_others && !options.lacks_probes).then_some((&READINGS, false));
+            let newest = [&READINGS, &BANK]
+                .into_iter()
+                .filter(|_| has_others && !options.lacks_probes)
+                .map(|draw| (draw, false));
             for (draw, is_certain) in
-                others.chain(streams).chain(views).chain(inbox).chain(readings).filter(|_| options.incident.is_none())
+                others.chain(streams).chain(views).chain(inbox).chain(newest).filter(|_| options.incident.is_none())
             {
                 drawn.extend((is_certain || random.one_in(2)).then(|| draw(&mut random, &mut shape)));
             }

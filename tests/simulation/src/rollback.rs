@@ -36,6 +36,9 @@ impl World {
         data.use_early(self);
         self.start(late);
         self.await_recovery();
+        if let Some(problem) = self.stored_bank_problem().filter(|_| !self.has_failed()) {
+            self.violation(format!("after the rollback, {problem}"));
+        }
         data.check(self);
         self.features.insert(Feature::Rollback);
     }

@@ -95,6 +95,8 @@ pub struct RunOptions {
     pub lacks_probes: bool,
     /// Whether the scenario `mixed` has only the time series, and purges often.
     pub has_only_readings: bool,
+    /// Whether the scenario `mixed` has only the transactions over several partitions.
+    pub has_only_bank: bool,
     /// Every seed of the scenario `mixed` has this incident, and no workload but the probes of availability.
     pub incident: Option<crate::Incident>,
 }

@@ -58,8 +58,15 @@ pub(crate) fn name_of(number: usize) -> String {
 /// # Panics
 /// On any other error, which is thereby a violation.
 pub(crate) fn restored_parts(checkpoints: &[Store], table: &Table) -> Option<Vec<Partition>> {
-    checkpoints.iter().for_each(|checkpoint| checkpoint.set_tables(&[table.table], table.table.id.0 + 1));
+    let tables = Vec::from_iter(table.transaction_state().into_iter().flatten().chain([table.table]));
+    let next_id = tables.iter().map(|table| table.id.0 + 1).max()?;
+    checkpoints.iter().for_each(|checkpoint| checkpoint.set_tables(&tables, next_id));
     let mut reader = TableReader::new(checkpoints, table).expect("no fault damages a batch log");
+    if let Err(error) = reader.add_locked_parts(table) {
+        let of_damage = StoreError::Engine(EngineError::Corrupt(String::new())).to_string();
+        assert!(error.starts_with(&of_damage), "an undamaged checkpoint can be read: {error}");
+        return None;
+    }
     let (mut parts, mut position) = (Vec::new(), None);
     loop {
         let page = match reader.page(position) {

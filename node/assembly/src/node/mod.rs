@@ -175,6 +175,12 @@ impl Node {
         &self.context.metrics.transactions
     }
 
+    /// Counters of the transactions on transactional tables, and the number of requests that wait for a partition.
+    #[doc(hidden)]
+    pub fn attempt_metrics(&self) -> (&crate::shared::metrics::attempts::AttemptMetrics, crate::shared::depths::Depth) {
+        (&self.context.attempts, self.coordinator.proposer.gate_depth())
+    }
+
     /// Finishes proposals and logged batches that their coordinators have left behind. To be called about every 100 ms, on a thread
     /// that may wait for the disk.
     pub fn tick_transactions(&self) {
@@ -308,6 +314,7 @@ impl Node {
         self.context.raise_floor();
         self.context.traces.tick(&*self.context);
         self.coordinator.send_replies(self.coordinator.locks.tick());
+        self.coordinator.in_turn(|turn| self.coordinator.proposer.expire_waiters(turn));
         self.coordinator.resume_parked();
     }
 

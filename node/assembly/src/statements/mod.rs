@@ -13,3 +13,4 @@ mod roles;
 pub(crate) mod schema_change;
 mod service_levels;
 mod system_table;
+mod transactions;

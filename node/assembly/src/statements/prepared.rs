@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use starling_cluster::LogPosition;
-use starling_cql_lite::parser::{parse_level_statement, parse_statement};
+use starling_cql_lite::parser::{parse_level_statement, parse_statement, parse_transaction};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_query::plan::{self, Prepared};
@@ -210,7 +210,10 @@ pub fn parse(cluster: &ClusterState, keyspace: Option<&str>, text: &str) -> Resu
     match parse_statement(text).map_err(|error| parse_level_statement(text).unwrap_or(Err(error))) {
         Ok(parsed) => plan::prepare(cluster.schema(), keyspace, parsed),
         Err(Ok(of_levels)) => Prepared::of_level_statement(cluster.schema(), of_levels),
-        Err(Err(error)) => Err(CqlError::Syntax(syntax_error_message(text, &error))),
+        Err(Err(error)) => match parse_transaction(text).unwrap_or(Err(error)) {
+            Ok(transaction) => Prepared::of_transaction(cluster.schema(), keyspace, &transaction),
+            Err(error) => Err(CqlError::Syntax(syntax_error_message(text, &error))),
+        },
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_catalog::auth::change::is_of_roles;
 use starling_catalog::schema::describe::{self, ClusterDescription};
-use starling_cql_lite::ast::{BatchKind, Describe, Explain, Statement};
+use starling_cql_lite::ast::{BatchKind, Describe, Explain, Permission, Statement};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::{self, BindContext, BoundValue, BoundValues, Operation, Page, Prepared, ReadOperation};
 use starling_query::system::{PARTITIONER, SNITCH};
@@ -38,7 +38,7 @@ pub struct QueryProcessor {
     pub(crate) context: Arc<Context>,
     pub(crate) epoch_log: Arc<EpochLog>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
-    coordinator: Arc<Coordinator>,
+    pub(super) coordinator: Arc<Coordinator>,
     pub(crate) guard: Arc<Guard>,
     /// The prepared-statement cache.
     pub(crate) prepared: PreparedStatements,
@@ -228,6 +228,14 @@ impl QueryProcessor {
                 &context,
             )?);
         }
+        if prepared.is_transaction() {
+            let bound = prepared.bind_transaction(values, &context)?;
+            if prepared.explain.is_some() {
+                self.explain_transaction(cluster_state, call, &bound, &parameters);
+                return Ok(());
+            }
+            return self.run_transaction(cluster_state, call, session, bound, &parameters);
+        }
         let bound = prepared.bind(values, &context)?;
         call.operation = OperationKind::of(&bound, prepared.is_batch());
         if let Some(explain) = prepared.explain {
@@ -289,7 +297,10 @@ impl QueryProcessor {
         if !admission.has_full() || !prepared.writes() || prepared.explain.is_some() {
             return Ok(());
         }
-        prepared.check_tables(|_, table| admission.check(cluster_state, table))
+        prepared.check_tables(|permission, table| match permission {
+            Permission::Modify => admission.check(cluster_state, table),
+            _ => Ok(()),
+        })
     }
 
     /// Has the client get the plan with what the replicas did, in place of the rows.
@@ -436,7 +447,13 @@ impl QueryProcessor {
                 parts.iter().map(|(prepared, values)| (&**prepared, BoundValues::Positional(values.clone())));
             call.warn(self.guard.check_request((cluster_state, session), statements, parameters, &context)?);
         }
+        let is_transaction = parts.iter().any(|(prepared, _)| prepared.is_transaction())
+            && !parts.iter().any(|(prepared, _)| prepared.is_conditional());
         let parts = parts.iter().map(|(prepared, values)| (&**prepared, values.clone())).collect();
+        if is_transaction {
+            let bound = plan::bind_transactional_batch(kind, parts, &context)?;
+            return self.run_transaction(cluster_state, call, session, bound, parameters);
+        }
         let operation = plan::bind_batch(kind, parts, &context)?;
         self.sample_partitions(call, &operation, &context);
         self.check_rates(cluster_state, call, &operation)?;

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use starling_catalog::schema::TableRole;
 use starling_catalog::schema::rate_limit::{OPTION, READS, WRITES};
+use starling_catalog::schema::{Table, TableRole};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::Operation;
 
@@ -53,17 +53,31 @@ impl QueryProcessor {
             // Drivers need these to connect, and operators to lift a limit.
             Operation::Read(_) | Operation::Use(_) | Operation::Truncate { .. } | Operation::Other(_) => return Ok(()),
         };
+        let each = |visit: &mut dyn FnMut(&Table, &[u8], bool)| {
+            operation.for_each_partition(|table, _, key| visit(table, key, is_read))
+        };
+        self.admit_partitions(cluster, call, each, || work::of_writes(cluster, operation))
+    }
+
+    /// `each` visits the table and the key of each partition, and says whether the request only reads it. `work_ns` is charged to the role.
+    pub(super) fn admit_partitions(
+        &self,
+        cluster: &ClusterState,
+        call: &mut ClientCall,
+        each: impl FnOnce(&mut dyn FnMut(&Table, &[u8], bool)),
+        work_ns: impl FnOnce() -> u64,
+    ) -> Result<(), CqlError> {
         let (account, mut limits, mut tables) = (call.account.as_deref(), Vec::new(), Vec::new());
         // A consumer of a stream must be able to keep its lease while its reads are limited.
         let mut is_of_cursors = None;
-        operation.for_each_partition(|table, _, key| {
+        each(&mut |table, key, is_read| {
             *is_of_cursors.get_or_insert(true) &= table.role() == TableRole::Cursors;
             let id = table.table.id;
             if let Some(per_s) =
                 cluster.partition_limits().get(&id).and_then(|limit| if is_read { limit.reads } else { limit.writes })
             {
                 limits.push(Limit::new(OF_ROLES + 1 + 2 * u64::from(id.0) + u64::from(is_read), key, per_s));
-                tables.push((id, per_s));
+                tables.push((id, per_s, is_read));
             }
         });
         let of_role = account
@@ -72,7 +86,7 @@ impl QueryProcessor {
         limits.extend(of_role.map(|(account, per_s)| Limit::new(OF_ROLES, account.name.as_bytes(), per_s)));
         let workloads = &self.context.workloads;
         let Err(reached) = workloads.limiter.admit(&limits, cluster.metadata.members.len(), call.began_us) else {
-            account.inspect(|account| account.charge(work::of_writes(cluster, operation)));
+            account.inspect(|account| account.charge(work_ns()));
             return Ok(());
         };
         call.rare.get_or_insert_default().is_rate_limited = true;
@@ -82,7 +96,8 @@ impl QueryProcessor {
         }
         workloads.refused_by_partition.fetch_add(1, Ordering::Relaxed);
         account.inspect(|account| _ = account.refused_by_partition.fetch_add(1, Ordering::Relaxed));
-        let ((table, per_s), option) = (tables[reached], if is_read { READS } else { WRITES });
+        let (table, per_s, is_read) = tables[reached];
+        let option = if is_read { READS } else { WRITES };
         let table = cluster.table(table).map(|table| format!("{}.{}", table.keyspace, table.name)).unwrap_or_default();
         Err(CqlError::Overloaded(format!(
             "A partition of {table} has reached its {OPTION} ({option} = {per_s}); nothing was done"

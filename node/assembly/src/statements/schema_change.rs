@@ -99,6 +99,7 @@ impl QueryProcessor {
             if !metadata.can_capture() {
                 outcome.warnings.extend(outcome.schema.postpone_default_streams());
             }
+            outcome.warnings.extend(outcome.schema.begin_migrations(&metadata.schema, metadata.epoch() + 1));
             outcome.schema.stamp_streams(&metadata.schema, node.clock.peek(), metadata.epoch());
             let changed = outcome.effect != SchemaEffect::Nothing;
             if let Some(slot) = &slot {

@@ -11,7 +11,8 @@ use uuid::Uuid;
 use super::error::{invalid, not_modifiable, not_supported};
 use super::materialized_view::change::{self as view_change, check_is_no_view};
 use super::{
-    Keyspace, MaskFunctions, Schema, Table, alter_table, copy_table, create_table, index, keyspace_change, type_change,
+    Keyspace, MaskFunctions, Schema, Table, alter_table, copy_table, create_table, index, keyspace_change,
+    transactional, type_change,
 };
 use crate::system::is_system_keyspace;
 
@@ -147,9 +148,15 @@ pub fn apply_with_masks(
         Statement::CreateKeyspace(create) => keyspace_change::create(schema, create, context),
         Statement::AlterKeyspace(alter) => keyspace_change::alter(schema, alter, context),
         Statement::DropKeyspace(drop) => keyspace_change::drop(schema, drop),
-        Statement::CreateTable(create) => create_table::create(schema, current_keyspace, create, context, masks),
-        Statement::CopyTable(copy) => copy_table::copy(schema, current_keyspace, copy, context),
-        Statement::AlterTable(alter) => alter_table::alter(schema, current_keyspace, alter, masks),
+        Statement::CreateTable(create) => {
+            with_transactions(schema, create_table::create(schema, current_keyspace, create, context, masks)?)
+        }
+        Statement::CopyTable(copy) => {
+            with_transactions(schema, copy_table::copy(schema, current_keyspace, copy, context)?)
+        }
+        Statement::AlterTable(alter) => {
+            with_transactions(schema, alter_table::alter(schema, current_keyspace, alter, masks)?)
+        }
         Statement::DropTable(drop) => {
             let keyspace = target_keyspace(current_keyspace, &drop.name)?;
             drop_table(schema, keyspace, &drop.name.name.name, drop.if_exists)
@@ -165,6 +172,14 @@ pub fn apply_with_masks(
         Statement::Truncate(name) => truncate(schema, target_keyspace(current_keyspace, name)?, &name.name.name),
         other => Err(not_supported(other.name())),
     }
+}
+
+/// Follows the option `transactional_mode` of a table that was created or altered.
+fn with_transactions(before: &Schema, mut outcome: SchemaOutcome) -> Result<SchemaOutcome, CqlError> {
+    if let SchemaEffect::Changed(SchemaChange { keyspace, name: Some(name), .. }) = &outcome.effect {
+        transactional::follow_option(before, &mut outcome.schema, keyspace, name)?;
+    }
+    Ok(outcome)
 }
 
 /// Whether a statement drops or alters a kind of object that cannot exist yet. Such a statement never changes the schema.

@@ -46,6 +46,7 @@ pub(super) fn copy(
         ..target.types.resolve_columns(source).map_err(invalid)?
     };
     table.forget_dropped();
+    table.forget_transactions();
     if source.stream.is_none() && !properties.contains_key(stream::OPTION) {
         table.options.texts.remove(stream::OPTION);
     }

@@ -150,6 +150,9 @@ fn options(table: &Table, internals: bool, is_virtual: bool) -> String {
         if options.texts.contains_key(rate_limit::OPTION) {
             named.push((rate_limit::OPTION, options.text_value(rate_limit::OPTION)));
         }
+        if table.is_transactional() {
+            named.push((super::transactional::OPTION, options.text_value(super::transactional::OPTION)));
+        }
         if table.role() != TableRole::ViewEntries {
             named.push(("default_time_to_live", PropertyValue::bare(options.default_ttl_s.to_string())));
         }

@@ -49,7 +49,7 @@ pub fn table_exists(keyspace: &str, table: &str) -> CqlError {
 pub(super) fn unknown_property(name: &str) -> CqlError {
     let origin = match name {
         "dclocal_read_repair_chance" | "read_repair_chance" => "Cassandra 3",
-        "auto_repair" | "fast_path" | "transactional_migration_from" | "transactional_mode" => "Cassandra 6",
+        "auto_repair" | "fast_path" | "transactional_migration_from" => "Cassandra 6",
         "paxos_grace_seconds" | "tablets" | "tombstone_gc" => "ScyllaDB",
         _ => return syntax(format!("Unknown property '{name}'")),
     };

@@ -35,6 +35,8 @@ mod storage_options;
 mod stored_as;
 mod stream;
 mod table_options;
+#[doc(hidden)]
+pub mod transactional;
 mod type_change;
 mod user_types;
 mod version;

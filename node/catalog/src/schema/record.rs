@@ -97,6 +97,8 @@ impl Schema {
             Some("The option per_partition_rate_limit")
         } else if self.tables().flat_map(|table| &table.indexes).any(|index| index.word_analyzer().is_some()) {
             Some("Indexes of words")
+        } else if self.tables().any(|table| table.is_transactional()) {
+            Some("The option transactional_mode")
         } else if version.number() == 7 {
             None
         } else if self.tables().any(|table| table.stream.is_some()) {

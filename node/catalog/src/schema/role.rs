@@ -39,6 +39,8 @@ with_list! {
         Cursors,
         /// The entries of a materialized view. Its owner is the base table.
         ViewEntries,
+        /// The decisions of transactions. It belongs to its keyspace, and not to a table.
+        Decisions,
     }
 }
 
@@ -89,6 +91,10 @@ impl TableRole {
                 is_reported: false,
                 is_restored: false,
             },
+            // A decision holds a mutation for each of several partitions.
+            TableRole::Decisions => {
+                RoleRules { supports_paxos: true, limits_mutation_size: false, ..TableRole::Companion.rules() }
+            }
             TableRole::ChangeLog => RoleRules {
                 keeps_tombstones: true,
                 is_transient: false,
@@ -136,8 +142,9 @@ impl Table {
             Some(StreamPart::Cursors) => TableRole::Cursors,
             None if self.base.is_some() => TableRole::ViewEntries,
             // Every table that CQL can name has a partition key.
-            None if self.columns.is_empty() => TableRole::Companion,
-            None => TableRole::User,
+            None if !self.columns.is_empty() => TableRole::User,
+            None if self.first_companion.is_some() => TableRole::Decisions,
+            None => TableRole::Companion,
         }
     }
 
@@ -145,7 +152,7 @@ impl Table {
     pub fn owner_name(&self) -> &str {
         let owner = match self.role() {
             // No statement can name a companion.
-            TableRole::User | TableRole::Companion => None,
+            TableRole::User | TableRole::Companion | TableRole::Decisions => None,
             TableRole::ChangeLog => self.name.strip_suffix(StreamPart::Changes.suffix()),
             TableRole::Cursors => self.name.strip_suffix(StreamPart::Cursors.suffix()),
             TableRole::ViewEntries => self.base.as_ref().map(|base| base.name.as_str()),
@@ -170,6 +177,7 @@ impl Table {
                 TableRole::ChangeLog => family.extend(self.stored_stream_tables(StreamPart::Changes)),
                 TableRole::Cursors => family.extend(self.stored_stream_tables(StreamPart::Cursors)),
                 TableRole::ViewEntries => family.extend(self.stored_view_tables()),
+                TableRole::Decisions => {}
             }
         }
         family
@@ -181,7 +189,7 @@ impl Table {
         for role in TableRole::ALL {
             let first = owned.len();
             match role {
-                TableRole::User => {}
+                TableRole::User | TableRole::Decisions => {}
                 TableRole::Companion => owned.extend(self.companion_tables()),
                 TableRole::ChangeLog => owned.extend(self.stream_table(StreamPart::Changes)),
                 TableRole::Cursors => owned.extend(self.stream_table(StreamPart::Cursors)),
@@ -206,7 +214,7 @@ fn with_families<'a>(tables: impl Iterator<Item = &'a Arc<Table>>) -> Vec<Arc<Ta
 impl Keyspace {
     /// The ids of all tables of this keyspace that have data on disk, in any role.
     pub fn stored_tables(&self) -> impl Iterator<Item = TableRef> + use<'_> {
-        self.tables.values().flat_map(|table| table.stored_family())
+        self.tables.values().flat_map(|table| table.stored_family()).chain(self.stored_decisions())
     }
 
     /// The tables of this keyspace whose rows a restore copies.
@@ -219,10 +227,11 @@ impl Schema {
     /// The definitions of all tables that have data on disk, in any role. Each owner comes before its tables.
     pub fn stored_tables(&self) -> Vec<Arc<Table>> {
         let stored = self.keyspaces.values().filter(|keyspace| !keyspace.is_virtual);
-        let mut tables = with_families(stored.flat_map(|keyspace| keyspace.tables.values()));
+        let decisions = Vec::from_iter(stored.clone().filter_map(|keyspace| keyspace.decisions_table()));
+        let mut tables = with_families(stored.flat_map(|keyspace| keyspace.tables.values()).chain(&decisions));
         tables.sort_by_key(|table| match table.role() {
             TableRole::User => 0,
-            TableRole::ChangeLog | TableRole::Cursors => 1,
+            TableRole::ChangeLog | TableRole::Cursors | TableRole::Decisions => 1,
             TableRole::Companion => 2,
             TableRole::ViewEntries => 3,
         });

@@ -1,6 +1,6 @@
 //! Table options: names, defaults and allowed values.
 //!
-//! They are those of Apache Cassandra 5.0, with two additions: [`CLIENT_TIMESTAMPS`] and [`rate_limit::OPTION`].
+//! They are those of Apache Cassandra 5.0, with three additions: [`CLIENT_TIMESTAMPS`], [`rate_limit::OPTION`] and [`transactional::OPTION`].
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::compaction::canonical_compaction;
 use super::error::{config, unknown_property};
 use super::property::{Properties, PropertyValue};
 use super::storage_options::{canonical_caching, canonical_compression};
-use super::{SpeculativeRetry, TableOptions, rate_limit};
+use super::{SpeculativeRetry, TableOptions, rate_limit, transactional};
 
 /// Maximum TTL: 20 years, in seconds.
 pub const MAX_TTL_S: i32 = 20 * 365 * 24 * 60 * 60;
@@ -185,6 +185,7 @@ fn default_value(name: &str) -> PropertyValue {
         "min_index_interval" => PropertyValue::bare("128"),
         "read_repair" => PropertyValue::string("BLOCKING"),
         CLIENT_TIMESTAMPS => PropertyValue::string("honour"),
+        transactional::OPTION => PropertyValue::string(transactional::OFF),
         // extensions and per_partition_rate_limit
         _ => PropertyValue::map(&[]),
     }
@@ -232,6 +233,7 @@ fn canonical_value(name: &str, value: &PropertyValue) -> Result<PropertyValue, C
             }
             PropertyValue::string(text)
         }
+        transactional::OPTION => transactional::canonical(value)?,
         rate_limit::OPTION => PropertyValue::Map(rate_limit::canonical(value.as_map(name)?)?),
         // In Cassandra, `extensions` is for tools that write the schema tables directly; setting it through CQL has no
         // effect.

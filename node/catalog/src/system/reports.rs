@@ -144,4 +144,12 @@ pub(super) const REPORTS: &[Definition] = &[
             requests bigint, work_us bigint, errors bigint, refused_by_rate bigint, refused_by_partition bigint,
             refused_by_overload bigint)",
     ),
+    report(
+        88,
+        "the partitions at which this node's transactions have waited, or found abandoned locks, in the last five minutes",
+        "CREATE TABLE contended_partitions (
+            keyspace_name text, table_name text, rank int,
+            partition_key text, partition_token text, waits bigint, abandoned_locks bigint,
+            PRIMARY KEY (keyspace_name, table_name, rank))",
+    ),
 ];

@@ -1,12 +1,15 @@
 //! A proposer's conclusions from the promises of a quorum.
 
 use bytes::Bytes;
-use starling_message::{Accepted, Ballot, Payload, Promise, Proposal};
-use starling_planted::{Bug, Limit, is_planted, limit};
+use starling_message::attempt::Note;
+use starling_message::{Accepted, Ballot, Payload, Promise, Proposal, ReplicaFailure};
+use starling_planted::{Bug, Flaw, Limit, is_planted, limit};
 use starling_repair::reconcile::reconcile;
 use starling_ring::HostId;
 use starling_storage::merge::merge_partition;
 use starling_storage::model::{Mutation, ReadCommand, ReadResult};
+
+use super::note;
 
 /// Maximum number of origins in a proposal's history. A proposer that was overtaken by more writes than this cannot learn what
 /// became of its own proposal.
@@ -60,7 +63,7 @@ impl Findings {
         let Some(Accepted { ballot, is_decided, proposal: Some(proposal) }) = self.latest() else {
             return Previous::Settled;
         };
-        if proposal.mutations.is_empty() {
+        if proposal.mutations.is_empty() || Flaw::LockIsNoWrite.is_planted() && proposal.mutations.len() == 1 {
             return Previous::Settled;
         }
         if !is_decided {
@@ -135,8 +138,17 @@ impl Findings {
     /// The stored outcome of a request id.
     pub fn outcome(&self, request_id: u128) -> Option<&Bytes> {
         let mut outcomes = self.promises.iter().flat_map(|(_, promise)| &promise.outcomes);
-        let found = outcomes.find(|(id, _)| *id == request_id && !is_planted(Bug::IgnoreRequestId));
+        let found = outcomes
+            .find(|(id, entry)| *id == request_id && !note::is_report(entry) && !is_planted(Bug::IgnoreRequestId));
         found.map(|(_, outcome)| &outcome.0)
+    }
+
+    /// The newest note of the replicas. The previous proposal must be applied at a quorum.
+    #[doc(hidden)]
+    pub fn note(&self) -> Result<Option<Note>, ReplicaFailure> {
+        let entries = self.promises.iter().flat_map(|(_, promise)| &promise.outcomes).map(|(_, entry)| entry);
+        let newest = entries.filter(|entry| note::is_report(entry)).map(|entry| &entry.0).max();
+        newest.map_or(Ok(None), |entry| note::reported(entry))
     }
 
     /// The history of the decided proposals, and the origin up to which it is forgotten.

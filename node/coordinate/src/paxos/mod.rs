@@ -3,6 +3,8 @@
 
 pub mod acceptor;
 mod findings;
+#[doc(hidden)]
+pub mod note;
 pub mod outcome;
 mod turns;
 

@@ -40,6 +40,14 @@ pub fn stored(partition: &Partition) -> Option<Bytes> {
     }
 }
 
+/// The mutation that stores an outcome of any kind.
+#[doc(hidden)]
+pub fn write_encoded(slot: &Slot, ballot: Ballot, value: Vec<u8>) -> Mutation {
+    let expiry = Some(Expiry { ttl_s: WINDOW_S, expires_at_s: time_s(ballot) + i64::from(WINDOW_S) });
+    let content = CellContent::Live { value: value.into(), expiry };
+    slot.write(OUTCOME, Cell { path: None, timestamp_us: timestamp_us(ballot), content })
+}
+
 impl Outcome {
     /// The mutation that stores the outcome.
     pub fn write(&self, slot: &Slot, ballot: Ballot) -> Mutation {
@@ -49,9 +57,7 @@ impl Outcome {
             }
             Outcome::Rejected(data, now_s) => [&[REJECTED], &now_s.to_be_bytes()[..], &data.encode()].concat(),
         };
-        let expiry = Some(Expiry { ttl_s: WINDOW_S, expires_at_s: time_s(ballot) + i64::from(WINDOW_S) });
-        let content = CellContent::Live { value: value.into(), expiry };
-        slot.write(OUTCOME, Cell { path: None, timestamp_us: timestamp_us(ballot), content })
+        write_encoded(slot, ballot, value)
     }
 
     /// Decodes a stored outcome; `None` if it is damaged.

@@ -128,7 +128,7 @@ impl WrittenColumn {
             Change::Set(term)
             | Change::Add(term)
             | Change::Prepend(term)
-            | Change::Increase(term)
+            | Change::Increase(term, _)
             | Change::SetField(_, term) => (term, None),
             Change::SetElement { key, value } => (value, Some(key).filter(|_| matches!(cql_type, CqlType::Map(..)))),
             Change::Clear | Change::Remove(_) | Change::DeleteElement(_) | Change::Count { .. } => return Ok(()),

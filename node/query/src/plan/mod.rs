@@ -20,6 +20,8 @@ mod operation;
 mod prepared;
 mod restrictions;
 mod selection;
+#[doc(hidden)]
+pub mod transaction;
 mod values;
 mod variables;
 
@@ -37,6 +39,8 @@ pub use modification::conflicts::{for_each_conflict, lift, read_of_written};
 pub use modification::pending::PendingWrite;
 pub use names::TableInfo;
 pub use operation::{Operation, TableMutation, WriteOperation};
+#[doc(hidden)]
+pub use prepared::bind_transactional_batch;
 pub use prepared::{EXPLAIN_COLUMN, Prepared, bind_batch, prepare};
 pub use selection::clause::ResultColumn;
 pub(crate) use selection::column_mask::PlannerMasks;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use starling_catalog::schema::{ColumnKind, Schema, Table};
 use starling_cql_lite::ast::service_level::LevelStatement;
+use starling_cql_lite::ast::transaction::Transaction;
 use starling_cql_lite::ast::{BatchKind, Explain, Identifier, ParsedStatement, Permission, Selection, Statement};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -24,6 +25,7 @@ use super::operation::Operation;
 use super::selection::clause::ResultColumn;
 use super::selection::read::ReadOperation;
 use super::selection::select::{self, SelectPlan};
+use super::transaction::{BoundTransaction, TransactionPlan, Write};
 use super::values::{BindContext, BoundValue, BoundValues, Entropy};
 use super::variables::{Variable, Variables};
 
@@ -49,6 +51,7 @@ pub struct Prepared {
     pub explain: Option<Explain>,
     plan: Plan,
     is_conditional: bool,
+    is_transaction: bool,
     /// Names of the masked columns in IF clauses.
     masked_conditions: Vec<String>,
 }
@@ -72,6 +75,7 @@ enum Plan {
     Truncate(Arc<Table>, Arc<Statement>),
     Other(Arc<Statement>),
     ServiceLevel(Arc<LevelStatement>),
+    Transaction(Arc<TransactionPlan>),
 }
 
 impl Plan {
@@ -80,6 +84,7 @@ impl Plan {
         match self {
             Plan::Modification(modification) => std::slice::from_ref(modification),
             Plan::Batch(batch) => &batch.modifications,
+            Plan::Transaction(transaction) => &transaction.modifications,
             _ => &[],
         }
     }
@@ -108,8 +113,12 @@ pub fn prepare(schema: &Schema, session: Option<&str>, parsed: ParsedStatement) 
     if explain == Explain::Analyze && !prepared.is_read() {
         return Err(invalid("EXPLAIN ANALYZE runs its statement, so it takes only SELECT. Use TRACING ON for a write"));
     }
+    Ok(explained(prepared, explain))
+}
+
+fn explained(prepared: Prepared, explain: Explain) -> Prepared {
     let columns = vec![ResultColumn { name: EXPLAIN_COLUMN.to_owned(), cql_type: CqlType::Text }];
-    Ok(Prepared { explain: Some(explain), columns, selects_all: false, ..prepared })
+    Prepared { explain: Some(explain), columns, selects_all: false, ..prepared }
 }
 
 fn prepare_plain(schema: &Schema, session: Option<&str>, parsed: ParsedStatement) -> Result<Prepared, CqlError> {
@@ -156,6 +165,15 @@ fn prepare_plain(schema: &Schema, session: Option<&str>, parsed: ParsedStatement
     if matches!(plan, Plan::Other(_)) && !parsed.markers.is_empty() {
         return Err(invalid("Bind variables are not allowed in this statement"));
     }
+    Ok(Prepared { selects_all, ..with_variables(plan, table, variables, parsed.tokens)? })
+}
+
+fn with_variables(
+    plan: Plan,
+    table: Option<Arc<Table>>,
+    variables: Variables,
+    tokens: usize,
+) -> Result<Prepared, CqlError> {
     let key_length = table.as_ref().map_or(0, |table| {
         table.columns.iter().filter(|column| matches!(column.kind, ColumnKind::PartitionKey(_))).count()
     });
@@ -164,19 +182,21 @@ fn prepare_plain(schema: &Schema, session: Option<&str>, parsed: ParsedStatement
     let type_bytes = variables.type_bytes();
     let variables = variables.finish()?;
     let shown = (variables.len() + columns.len()) * COLUMN_BYTES;
-    let size_bytes = PLAN_BYTES_MIN + parsed.tokens * TOKEN_BYTES + shown + type_bytes;
+    let size_bytes = PLAN_BYTES_MIN + tokens * TOKEN_BYTES + shown + type_bytes;
     let is_conditional = plan.modifications().iter().any(|modification| modification.precondition.is_some());
+    let is_transaction = !is_conditional && plan.modifications().iter().any(|part| part.info.table.is_transactional());
     let masked_conditions = plan.masked_conditions();
     Ok(Prepared {
         variables,
         partition_key_indices,
         columns,
         table,
-        selects_all,
+        selects_all: false,
         size_bytes,
         explain: None,
         plan,
         is_conditional,
+        is_transaction,
         masked_conditions,
     })
 }
@@ -203,6 +223,7 @@ impl Prepared {
     pub fn first_user_table(&self) -> Option<&Table> {
         let info = match &self.plan {
             Plan::Select(select) => &select.info,
+            Plan::Transaction(transaction) => return transaction.tables().next().map(Arc::as_ref),
             plan => &plan.modifications().first()?.info,
         };
         (!info.is_virtual).then_some(&*info.table)
@@ -220,6 +241,47 @@ impl Prepared {
     #[inline]
     pub fn level_statement(&self) -> Option<&LevelStatement> {
         if let Plan::ServiceLevel(statement) = &self.plan { Some(statement) } else { None }
+    }
+
+    /// Prepares BEGIN TRANSACTION.
+    #[doc(hidden)]
+    pub fn of_transaction(schema: &Schema, session: Option<&str>, given: &Transaction) -> Result<Prepared, CqlError> {
+        let mut variables = Variables::new(given.markers.len());
+        let plan = Arc::new(TransactionPlan::prepare(schema, session, &mut variables, given)?);
+        let table = plan.tables().next().cloned();
+        let mut prepared = with_variables(Plan::Transaction(plan.clone()), table, variables, given.tokens)?;
+        if plan.tables().any(|table| table.partition_key().len() != prepared.partition_key_indices.len()) {
+            prepared.partition_key_indices.clear();
+        }
+        prepared.size_bytes += (plan.columns.len() + plan.read_column_count()) * COLUMN_BYTES;
+        let prepared = Prepared { columns: plan.columns.clone(), is_transaction: true, ..prepared };
+        Ok(if given.is_explained { explained(prepared, Explain::Plan) } else { prepared })
+    }
+
+    /// Whether the statement is BEGIN TRANSACTION, or writes to a transactional table without a condition. It then needs
+    /// [`Prepared::bind_transaction`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_transaction(&self) -> bool {
+        self.is_transaction
+    }
+
+    /// Like [`Prepared::bind`], for a [transaction](Prepared::is_transaction).
+    #[doc(hidden)]
+    pub fn bind_transaction(&self, values: BoundValues, context: &BindContext) -> Result<BoundTransaction, CqlError> {
+        let plan = if let Plan::Transaction(plan) = &self.plan { plan.clone() } else { Arc::default() };
+        let writes = self.plan.modifications().iter().map(|modification| Write::new(modification.clone(), None));
+        BoundTransaction::bind(plan, self.all_values(values, context)?, writes.collect(), context)
+    }
+
+    /// The values of the bind markers, nulls for the references, and the values from JSON documents.
+    fn all_values(&self, values: BoundValues, context: &BindContext) -> Result<Vec<BoundValue>, CqlError> {
+        let mut values = values.resolve(&self.variables)?;
+        if let Plan::Transaction(plan) = &self.plan {
+            values.resize(values.len() + plan.reference_count(), BoundValue::Null);
+        }
+        expand_json(self.plan.modifications(), &mut values, context)?;
+        Ok(values)
     }
 
     /// Warnings that are sent with every response to the statement.
@@ -263,6 +325,10 @@ impl Prepared {
                 // The result of a condition tells about the data.
                 part.precondition.iter().try_for_each(|_| check(Permission::Select, &part.info.table))
             }),
+            Plan::Transaction(plan) => {
+                plan.reads().try_for_each(|read| check(Permission::Select, &read.info.table))?;
+                plan.modifications.iter().try_for_each(|part| check(Permission::Modify, &part.info.table))
+            }
             Plan::Truncate(table, _) => check(Permission::Modify, table),
             Plan::Use(_) | Plan::Other(_) | Plan::ServiceLevel(_) => Ok(()),
         }
@@ -282,9 +348,9 @@ impl Prepared {
         }
     }
 
-    /// Whether the statement writes: INSERT, UPDATE, DELETE or BATCH.
+    /// Whether the statement writes: INSERT, UPDATE, DELETE, BATCH, or a transaction with such a statement.
     pub fn writes(&self) -> bool {
-        matches!(self.plan, Plan::Modification(_) | Plan::Batch(_))
+        matches!(self.plan, Plan::Batch(_)) || !self.plan.modifications().is_empty()
     }
 
     /// Whether the statement is a SELECT.
@@ -308,13 +374,17 @@ impl Prepared {
         context: &BindContext,
         footprint: &mut Footprint,
     ) -> Result<(), CqlError> {
-        let mut values = values.resolve(&self.variables)?;
-        expand_json(self.plan.modifications(), &mut values, context)?;
+        let values = self.all_values(values, context)?;
         let entropy = Entropy::new(context.entropy);
         let environment = context.environment(&values, &entropy);
         match &self.plan {
             Plan::Select(select) => footprint.add_select(select, &environment, context.page_size)?,
             Plan::Batch(batch) => footprint.add_attributes(&batch.attributes, &environment)?,
+            Plan::Transaction(plan) => {
+                plan.reads().try_for_each(|select| footprint.add_select(select, &environment, None))?;
+                let mut known = plan.modifications.iter().zip(&plan.has_references).filter(|(_, has)| !**has);
+                return known.try_for_each(|(part, _)| footprint.add_modification(part, &environment));
+            }
             _ => {}
         }
         self.plan.modifications().iter().try_for_each(|plan| footprint.add_modification(plan, &environment))
@@ -356,6 +426,7 @@ impl Prepared {
                 Operation::Truncate { table: Arc::clone(table), statement: Arc::clone(statement) }
             }
             Plan::ServiceLevel(_) => return Err(invalid("A statement about service levels has no values to bind")),
+            Plan::Transaction(_) => return Err(invalid("A transaction is not bound to a single operation")),
             Plan::Other(statement) => Operation::Other(Arc::clone(statement)),
         })
     }
@@ -384,16 +455,7 @@ pub fn bind_batch(
     statements: Vec<(&Prepared, Vec<BoundValue>)>,
     context: &BindContext,
 ) -> Result<Operation, CqlError> {
-    let mut parts = Vec::with_capacity(statements.len());
-    for (prepared, values) in statements {
-        let (Plan::Modification(modification), None) = (&prepared.plan, prepared.explain) else {
-            return Err(invalid("Invalid statement in batch: only UPDATE, INSERT and DELETE statements are allowed."));
-        };
-        let mut values = BoundValues::Positional(values).resolve(&prepared.variables)?;
-        expand_json(prepared.plan.modifications(), &mut values, context)?;
-        parts.push((modification, values));
-    }
-    batch::check_statements(kind, false, parts.iter().map(|(modification, _)| &***modification))?;
+    let parts = batch_parts(kind, statements, context)?;
     if parts.iter().any(|(modification, _)| modification.precondition.is_some()) {
         let statements = parts.into_iter().map(|(modification, values)| (Arc::clone(modification), values.into()));
         return Ok(Operation::Conditional(Box::new(ConditionalWrite::bind(statements, true, context)?)));
@@ -404,4 +466,33 @@ pub fn bind_batch(
     }
     let parts = parts.iter().map(|(modification, values)| (&***modification, values.as_slice()));
     pending::message(kind, parts, context, &ListStates::default()).map(counter::operation)
+}
+
+/// Like [`bind_batch`], if a statement is a [transaction](Prepared::is_transaction) and none has a condition.
+pub fn bind_transactional_batch(
+    kind: BatchKind,
+    statements: Vec<(&Prepared, Vec<BoundValue>)>,
+    context: &BindContext,
+) -> Result<BoundTransaction, CqlError> {
+    let parts = batch_parts(kind, statements, context)?.into_iter();
+    let writes = parts.map(|(modification, values)| Write::new(modification.clone(), Some(values)));
+    BoundTransaction::bind(Arc::default(), Vec::new(), writes.collect(), context)
+}
+
+type BatchPart<'a> = (&'a Arc<Modification>, Vec<BoundValue>);
+
+fn batch_parts<'a>(
+    kind: BatchKind,
+    statements: Vec<(&'a Prepared, Vec<BoundValue>)>,
+    context: &BindContext,
+) -> Result<Vec<BatchPart<'a>>, CqlError> {
+    let mut parts = Vec::with_capacity(statements.len());
+    for (prepared, values) in statements {
+        let (Plan::Modification(modification), None) = (&prepared.plan, prepared.explain) else {
+            return Err(invalid("Invalid statement in batch: only UPDATE, INSERT and DELETE statements are allowed."));
+        };
+        parts.push((modification, prepared.all_values(BoundValues::Positional(values), context)?));
+    }
+    batch::check_statements(kind, false, parts.iter().map(|(modification, _)| &***modification))?;
+    Ok(parts)
 }

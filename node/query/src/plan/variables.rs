@@ -59,15 +59,26 @@ pub(crate) struct Variables {
     key_markers: BTreeMap<usize, usize>,
     reserved: usize,
     type_bytes: usize,
+    /// In a transaction: the number of each reference's value, and its type.
+    pub references: Option<Vec<(usize, CqlType)>>,
+    /// The indices of the references that terms have used so far.
+    pub used_references: Vec<usize>,
 }
 
 impl Variables {
     /// Makes room for `count` bind markers.
     pub fn new(count: usize) -> Variables {
-        Variables { found: vec![None; count], key_markers: BTreeMap::new(), reserved: 0, type_bytes: 0 }
+        Variables {
+            found: vec![None; count],
+            key_markers: BTreeMap::new(),
+            reserved: 0,
+            type_bytes: 0,
+            references: None,
+            used_references: Vec::new(),
+        }
     }
 
-    /// Reserves `count` numbers after those of the bind markers, for values from JSON documents. Returns the first one.
+    /// Reserves `count` numbers after those of the bind markers, for references and for values from JSON documents. Returns the first one.
     pub fn reserve(&mut self, count: usize) -> usize {
         let first = self.found.len() + self.reserved;
         self.reserved += count;

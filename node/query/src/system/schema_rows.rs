@@ -218,7 +218,14 @@ fn extensions(options: &TableOptions) -> Bytes {
         ClientTimestamps::Honour => None,
         ClientTimestamps::Server => Some((CLIENT_TIMESTAMPS.to_owned(), "server".to_owned())),
     };
-    text_map(own.iter().map(|(name, value)| (name, value)).chain(options.texts.get_key_value(rate_limit::OPTION)))
+    let mode = options.texts.get_key_value(starling_catalog::schema::transactional::OPTION);
+    let mode = mode.map(|(name, value)| (name.clone(), value.trim_matches('\'').to_owned()));
+    text_map(
+        own.iter()
+            .chain(&mode)
+            .map(|(name, value)| (name, value))
+            .chain(options.texts.get_key_value(rate_limit::OPTION)),
+    )
 }
 
 fn simple(options: &TableOptions, name: &'static str) -> Bytes {

@@ -51,6 +51,9 @@ pub fn kind(text: &str) -> (Category, String) {
         "GRANT" | "REVOKE" | "LIST" => Category::Dcl,
         "TRUNCATE" => Category::Ddl,
         "INSERT" | "UPDATE" | "DELETE" => Category::Dml,
+        "BEGIN" if words.next().is_some_and(|word| word == "TRANSACTION") => {
+            return (Category::Dml, "TRANSACTION".into());
+        }
         "BEGIN" => return (Category::Dml, "BATCH".into()),
         "SELECT" => Category::Query,
         "USE" | "DESCRIBE" | "DESC" | "" => Category::Other,

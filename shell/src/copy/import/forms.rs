@@ -5,8 +5,6 @@ use starling_driver::{DriverError, PreparedStatement, Value};
 use crate::copy::Job;
 use crate::copy::table::{Field, Role};
 
-const USING: &str = "USING TIMESTAMP ? AND TTL ?";
-
 /// A statement, with the index of the field for each marker other than the timestamp and the TTL.
 pub(super) struct Form {
     pub statement: PreparedStatement,
@@ -87,18 +85,19 @@ async fn form(
     let listed = |fields: &[usize], separator: &str, part: fn(&str) -> String| {
         fields.iter().map(|index| part(&table.fields[*index].selector)).collect::<Vec<_>>().join(separator)
     };
+    let using = if table.rules.is_transactional { "USING TTL ?" } else { "USING TIMESTAMP ? AND TTL ?" };
     let is_update = is_update || table.has_counters();
     let cql = if is_update {
         fields.sort_by_key(|index| table.fields[*index].role.is_key());
         let (values, key) = fields.split_at(fields.partition_point(|index| !table.fields[*index].role.is_key()));
         let changes = match table.has_counters() {
             true => format!("SET {}", listed(values, ", ", |name| format!("{name} = {name} + ?"))),
-            false => format!("{USING} SET {}", listed(values, ", ", |name| format!("{name} = ?"))),
+            false => format!("{using} SET {}", listed(values, ", ", |name| format!("{name} = ?"))),
         };
         format!("UPDATE {} {changes} WHERE {}", table.name, listed(key, " AND ", |name| format!("{name} = ?")))
     } else {
         let (names, markers) = (listed(&fields, ", ", str::to_owned), listed(&fields, ", ", |_| "?".to_owned()));
-        format!("INSERT INTO {} ({names}) VALUES ({markers}) {USING}", table.name)
+        format!("INSERT INTO {} ({names}) VALUES ({markers}) {using}", table.name)
     };
     Ok(Form { statement: session.prepare(&cql).await?, fields, is_update })
 }

@@ -80,6 +80,9 @@ pub(super) async fn import<'a>(job: &Job, files: &'a [PathBuf], stdin: Origin<'a
             "Note: the table rejects rows that violate its constraints. A null leaves these columns as they are: {columns}."
         );
     }
+    if options.keeps_times && table.rules.is_transactional {
+        return Err("KEEPTIMES cannot write to a table with transactional_mode. Load a table without that option, and then set it with ALTER TABLE".to_owned().into());
+    }
     let writes = Writes::prepare(job).await?;
     let error_file = options.error_file.as_deref().map_or(format!("{}.err", table.file_stem).into(), expand_home);
     let can_resume =
@@ -139,6 +142,8 @@ impl Import<'_> {
         self.rejects.begin_file(index, &name, self.progress.records > 0);
         let mut rows = Rows::open(origin, table, options, &bar)?;
         let mut in_flight: VecDeque<(Chunk, Sending)> = VecDeque::new();
+        // In a transactional table, a row must be written before a later row with its key is sent.
+        let chunks_ahead = if table.rules.is_transactional { 0 } else { CHUNKS_IN_FLIGHT };
         let first = self.progress.records.max(options.skipped_rows);
         loop {
             let (chunk, writes) = rows.next_chunk(first, options, &mut self.writes, &mut self.repeats);
@@ -147,7 +152,7 @@ impl Import<'_> {
             self.keep_rate(chunk.records.len() - chunk.unreadable.len()).await;
             in_flight.push_back((chunk, self.sender.send(writes)));
             while let Some((chunk, sending)) =
-                (is_last || in_flight.len() > CHUNKS_IN_FLIGHT).then(|| in_flight.pop_front()).flatten()
+                (is_last || in_flight.len() > chunks_ahead).then(|| in_flight.pop_front()).flatten()
             {
                 let refused = sending.finish().await?;
                 self.finish(chunk, refused, rows.source.as_ref(), &bar)?;

@@ -23,6 +23,8 @@ struct Shared {
     request: QueryOptions,
     repetition: Repetition,
     attempts_max: Option<u64>,
+    /// Without timestamps, the last of several rows with one key wins only if a partition's rows are written one after the other.
+    keeps_order: bool,
     in_flight: Semaphore,
 }
 
@@ -42,6 +44,7 @@ impl Sender {
             request: request.clone(),
             repetition: writes.repetition,
             attempts_max: options.attempts_max,
+            keeps_order: table.rules.is_transactional,
             in_flight: Semaphore::new(options.requests_max.unwrap_or(64).min(4_096) as usize),
         };
         // A batch can fail for some of its partitions, and a counter must not be added to twice.
@@ -59,10 +62,11 @@ impl Sender {
         for write in writes {
             let size = write.bytes + write.values.len() * VALUE_OVERHEAD_BYTES;
             let is_elsewhere = |last: &Write| last.token != write.token && replica(last) != replica(&write);
-            if batch
-                .last()
-                .is_some_and(|last| batch.len() >= self.batch_rows || bytes + size > BATCH_BYTES || is_elsewhere(last))
-            {
+            let ends_batch = |last: &Write| match self.shared.keeps_order {
+                true => last.token != write.token,
+                false => batch.len() >= self.batch_rows || bytes + size > BATCH_BYTES || is_elsewhere(last),
+            };
+            if batch.last().is_some_and(ends_batch) {
                 tasks.spawn(self.shared.clone().write(std::mem::take(&mut batch)));
                 bytes = 0;
             }
@@ -95,7 +99,7 @@ fn blames_row(error: &DriverError) -> bool {
 impl Shared {
     async fn write(self: Arc<Self>, mut writes: Vec<Write>) -> Result<Refused, DriverError> {
         let _permit = self.in_flight.acquire().await;
-        if writes.len() > 1 {
+        if writes.len() > 1 && !self.keeps_order {
             match self.attempt_until_done(&mut writes).await {
                 // Each row is sent by itself, to find the wrong ones.
                 Err(error) if blames_row(&error) => {}

@@ -24,7 +24,7 @@ pub(super) enum Repetition {
 pub(super) struct Write {
     pub statement: PreparedStatement,
     pub values: Vec<Value>,
-    /// The index of the timestamp among the values. Counters have none.
+    /// The index of the timestamp among the values. Counters and transactional tables have none.
     pub timestamp_index: usize,
     /// The index of its record in the chunk.
     pub record: usize,
@@ -38,6 +38,7 @@ pub(super) struct Writes {
     fields: Vec<Field>,
     forms: Forms,
     has_counters: bool,
+    is_transactional: bool,
     statics: Statics,
     keeps_times: bool,
     /// The fields whose nulls are not written.
@@ -63,6 +64,8 @@ impl Writes {
     pub async fn prepare(job: &Job) -> Result<Writes, DriverError> {
         let Job { session, table, options, .. } = job;
         let repetition = match table.fields.iter().any(|field| field.is_open_list) {
+            // Each attempt gets a later timestamp from the cluster.
+            _ if table.rules.is_transactional => Repetition::Safe,
             has_list if table.has_counters() || has_list && options.keeps_times => Repetition::Never,
             true => Repetition::WithNewTimestamp,
             false => Repetition::Safe,
@@ -74,6 +77,7 @@ impl Writes {
             fields: table.fields.clone(),
             forms: Forms::prepare(job).await?,
             has_counters: table.has_counters(),
+            is_transactional: table.rules.is_transactional,
             statics: Statics::default(),
             keeps_times: options.keeps_times,
             without_nulls: (0..table.fields.len())
@@ -121,8 +125,10 @@ impl Writes {
             };
             let timestamp_index = if form.is_update { 0 } else { values.len() };
             if !self.has_counters {
-                values.extend([timestamp_us.into(), ttl]);
-                values.rotate_right(if form.is_update { 2 } else { 0 });
+                let length = values.len();
+                values.extend((!self.is_transactional).then(|| timestamp_us.into()).into_iter().chain([ttl]));
+                let added = values.len() - length;
+                values.rotate_right(if form.is_update { added } else { 0 });
             }
             let token = form.statement.token(&values);
             writes.push(Write { statement: form.statement.clone(), values, timestamp_index, record, bytes, token });

@@ -47,14 +47,17 @@ impl World {
             let reply = call.attempts.iter().rev().find_map(|attempt| attempt.end.as_ref());
             return Some(format!("{:?} does not succeed: {reply:?}", call.request));
         }
+        let with_batches = self.machines.iter().enumerate().find_map(|(number, machine)| {
+            let batches = machine.life.as_ref()?.node.logged_batches();
+            (batches > 0).then(|| format!("node {number} has {batches} entries in its batch log"))
+        });
+        with_batches.or_else(|| self.unfinished_proposal())
+    }
+
+    /// The first proposal or lock that is left to the sweep.
+    pub(crate) fn unfinished_proposal(&self) -> Option<String> {
         self.machines.iter().enumerate().find_map(|(number, machine)| {
-            match machine.life.as_ref()?.node.logged_batches() {
-                0 => Some(format!(
-                    "node {number} has an unfinished proposal {}",
-                    companion_data(machine, never_expires)?
-                )),
-                batches => Some(format!("node {number} has {batches} entries in its batch log")),
-            }
+            Some(format!("node {number} has an unfinished proposal {}", companion_data(machine, never_expires)?))
         })
     }
 

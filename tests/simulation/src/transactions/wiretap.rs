@@ -47,6 +47,11 @@ impl Step {
         !matches!(self, Step::Read | Step::Hint | Step::Repair | Step::Pull | Step::Log | Step::Gossip)
     }
 
+    /// Whether it is a step of Paxos.
+    pub fn is_of_paxos(self) -> bool {
+        matches!(self, Step::Prepare | Step::Accept | Step::Commit | Step::Release)
+    }
+
     fn of(request: &ReplicaRequest) -> Step {
         match request {
             ReplicaRequest::Partition(request) => match request.step {

@@ -3,6 +3,7 @@
 //! To add a workload, implement [`Workload`] and add a row to [`WORKLOADS`]. The scenario `mixed` then runs it together with
 //! all other workloads, operations and faults.
 
+mod bank;
 mod feed;
 mod inbox;
 mod names;
@@ -59,6 +60,8 @@ pub(crate) const VIEWS: Draw = views::Views::drawn;
 pub(crate) const INBOX: Draw = inbox::Inbox::drawn;
 /// The workload with time windows. The searches for planted bugs leave it out.
 pub(crate) const READINGS: Draw = readings::Readings::drawn;
+/// The workload with transactions over several partitions. The searches for planted bugs leave it out.
+pub(crate) const BANK: Draw = bank::Bank::drawn;
 
 /// Clients that use some tables, and the oracle that checks their responses. It reports problems with `World::violation`.
 pub(crate) trait Workload {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use starling_assembly::client::{ClientResponse, ClientSink, ClientTicket};
-use starling_assembly::restore::{Selection, TableChoice, full_scan, split};
+use starling_assembly::restore::{Selection, TableChoice, full_scan, locked_parts, split};
 use starling_assembly::{Node, for_each_logged_batch, stored_stamp};
 use starling_catalog::schema::Table;
 use starling_cluster::{ChangeRequest, Metadata, StoredLog, journal};
@@ -109,6 +109,9 @@ impl Restore {
                 stored.extend(whole_table(checkpoint, table)?);
                 stored.extend(logged_parts(checkpoint, table)?);
             }
+            // The bank has its own oracle for these.
+            let locked = locked_parts::find(&checkpoints, table).ok()?.into_values();
+            stored.extend(locked.filter_map(|encoded| Some(Mutation::decode(&encoded).ok()?.partition)));
         }
         let choice =
             TableChoice { keyspace: Some("sim".into()), table: Some(table.name.clone()), into: Some(KEYSPACE.into()) };
@@ -119,7 +122,7 @@ impl Restore {
             checkpoints.iter().map(stored_stamp).max()?,
         );
         let slices = match saved.format_version.number() >= 8 && !world.random.one_in(4) {
-            true => Some(Slices::survey(checkpoints, table.table, 1 + world.random.below(30))?),
+            true => Some(Slices::survey(checkpoints, table, 1 + world.random.below(30))?),
             false => None,
         };
         Some(Job {

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use starling_assembly::ClusterState;
+use starling_assembly::restore::locked_parts;
 use starling_assembly::restore::logged_parts::{self, LoggedParts};
 use starling_assembly::restore::slices::{Piece, Slice, SliceError, Tokens, add_range, divide, plan};
+use starling_catalog::schema::Table;
 use starling_ring::{HostId, Token};
 use starling_storage::model::TableRef;
 use starling_storage::store::Store;
@@ -29,8 +31,10 @@ pub(super) struct Slices {
 
 impl Slices {
     /// `None` if a checkpoint is damaged.
-    pub fn survey(checkpoints: Vec<Store>, source: TableRef, count: u64) -> Option<Self> {
-        let (parts, mut pieces, mut batches) = (Vec::from_iter(divide(RING, PARTS)), Vec::new(), Vec::new());
+    pub fn survey(checkpoints: Vec<Store>, table: &Table, count: u64) -> Option<Self> {
+        let source = table.table;
+        let (parts, mut pieces, mut batches) =
+            (Vec::from_iter(divide(RING, PARTS)), Vec::new(), vec![locked_parts::find(&checkpoints, table).ok()?]);
         let bounds = Vec::from_iter(parts.iter().map(|(_, end)| *end));
         for (checkpoint, store) in checkpoints.iter().enumerate() {
             let sizes = store.survey_range(source, RING, &bounds, &|_| true).ok()??;

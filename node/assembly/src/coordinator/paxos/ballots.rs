@@ -1,12 +1,12 @@
 //! Chooses ballots. A ballot is usually a stamp of the hybrid clock. On a partition with ballots or data from the future, it is just
 //! above those, and the clock does not follow it.
 
-use starling_catalog::schema::TableRole;
+use starling_catalog::schema::{Table, TableRole};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::Ballot;
 use starling_query::plan::for_each_conflict;
 use starling_storage::canonical::newest_timestamp_us;
-use starling_storage::model::{Mutation, ReadResult};
+use starling_storage::model::{Mutation, Partition, ReadResult};
 
 use super::round::Round;
 use super::{Proposer, Transaction};
@@ -25,8 +25,8 @@ impl Proposer {
     }
 
     /// The highest ballot or timestamp that a transaction may exceed. No client depends on the timestamps of a change stream's log.
-    fn exceedable(&self, transaction: &Transaction) -> Ballot {
-        match transaction.table.role() {
+    fn exceedable(&self, table: &Table) -> Ballot {
+        match table.role() {
             TableRole::ChangeLog => Ballot::MAX,
             _ => self.context.clock.reachable().max(self.context.clock.future_until().unwrap_or(0)),
         }
@@ -34,7 +34,7 @@ impl Proposer {
 
     /// Makes a transaction's next ballot higher than a ballot or a timestamp. Returns whether that is allowed.
     pub(super) fn outbid(&self, transaction: &mut Transaction, rival: Ballot) -> bool {
-        transaction.has_met_wrong_clock = rival > self.exceedable(transaction);
+        transaction.has_met_wrong_clock = rival > self.exceedable(&transaction.table);
         if !transaction.has_met_wrong_clock {
             // Some deletions of a write are one microsecond older than its ballot.
             let above = rival.saturating_add(2);
@@ -48,27 +48,25 @@ impl Proposer {
     /// The newest timestamp of the data, if the round's ballot does not exceed it and another ballot may.
     pub(super) fn newer_than_ballot(&self, round: &Round, data: &ReadResult) -> Option<Ballot> {
         let newest = Ballot::try_from(newest_timestamp_us(data.partitions.first()?)).ok()?;
-        (newest >= round.setting.ballot && newest <= self.exceedable(&round.transaction)).then_some(newest)
+        (newest >= round.setting.ballot && newest <= self.exceedable(&round.transaction.table)).then_some(newest)
     }
 
     /// The newest timestamp of the data that would hide a part of a conditional write.
     ///
     /// # Errors
     /// If a client has given that data a timestamp from the future.
-    pub(super) fn hiding_timestamp(
+    pub(super) fn hiding_timestamp<'a>(
         &self,
-        round: &Round,
-        data: &ReadResult,
+        table: &Table,
+        data: impl Iterator<Item = &'a Partition>,
         write: &Mutation,
     ) -> Result<Option<Ballot>, CqlError> {
         let mut newest_us = None;
-        for stored in &data.partitions {
-            for_each_conflict(&round.transaction.table, stored, write, |_, stored_us| {
-                newest_us = newest_us.max(Some(stored_us))
-            });
+        for stored in data {
+            for_each_conflict(table, stored, write, |_, stored_us| newest_us = newest_us.max(Some(stored_us)));
         }
         match newest_us.map(i64::unsigned_abs) {
-            Some(newest) if newest > self.exceedable(&round.transaction) => Err(CqlError::Invalid(format!(
+            Some(newest) if newest > self.exceedable(table) => Err(CqlError::Invalid(format!(
                 "The conditional write was not applied: it would lose to a stored value or deletion whose timestamp {newest} is {:.1} s \
                  in the future. Check USING TIMESTAMP and the clocks of the clients",
                 newest.saturating_sub(self.context.clock.stamp_now()) as f64 / 1e6

@@ -13,6 +13,7 @@ use starling_storage::model::{Mutation, Partition};
 use super::Proposer;
 use super::purpose::Purpose;
 use super::round::{Round, Setting};
+use super::step::Action;
 use crate::coordinator::dispatcher::step::Replication;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::write::legs::write_leg;
@@ -43,6 +44,12 @@ impl Proposer {
             .filter(|host| !is_informed(*host) && (is_for_all || is_voter(*host)))
             .collect();
         let request = round.request(PartitionStep::Commit { ballot: *ballot, proposal });
+        let needs_quorum =
+            matches!(round.transaction.purpose.action(), Some(Action::Lock { .. } | Action::Decide { .. }));
+        if needs_quorum && outcome.is_some() {
+            let is_alone = deciding.is_some() && others.iter().all(|host| *host == self.context.local);
+            return self.commit_at_quorum(round, (&applied_by, others, is_alone), &request, turn);
+        }
         let Some(Outcome::Applied(Some(mutation))) = outcome else {
             self.dispatcher.tell(others.into_iter(), *fence, &request, turn);
             return match outcome {
@@ -63,6 +70,30 @@ impl Proposer {
                 true => this.proposer.end(round.transaction, Ok(Outcome::Applied(None)), turn),
                 false => this.proposer.write_at_level(round, mutation, applied_by, None, turn),
             }
+        });
+    }
+
+    /// Ends a step once a quorum has applied it, so that any majority of checkpoints has a lock or a decision that a write depends on.
+    /// `others` are the replicas that have not been told to commit. If `is_alone`, that is at most this node.
+    fn commit_at_quorum(
+        &self,
+        round: Box<Round>,
+        (applied_by, mut others, is_alone): (&[HostId], Vec<HostId>, bool),
+        request: &ReplicaRequest,
+        turn: &mut WorkBatch,
+    ) {
+        let (voters, fence, until_ms) =
+            (&round.setting.voters, round.setting.fence, round.until_ms(self.dispatcher.now_ms()));
+        let own = || voters.replicas.iter().filter(|replica| others.contains(&replica.host)).copied().collect();
+        // After this node has failed once, the other voters have to be the quorum.
+        let is_enough = is_alone && round.transaction.retries == 0;
+        let gather =
+            if is_enough { Gather::all(own(), until_ms) } else { Gather::quorum(voters, applied_by, until_ms) };
+        others.retain(|host| gather.awaited().all(|awaited| awaited != *host));
+        self.dispatcher.tell(others.into_iter(), fence, request, turn);
+        self.dispatcher.step(gather, fence, request, round.trace(), turn, |this, gather, turn| match gather.is_met() {
+            true => this.proposer.end(round.transaction, Ok(Outcome::Applied(None)), turn),
+            false => this.proposer.retry(round.transaction, &gather, turn),
         });
     }
 

@@ -4,16 +4,24 @@
 //! A [`Transaction`] waits in its partition's [`queue`], and gets the table its [`companions`] if it has none. It then runs
 //! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. The first round is usually a
 //! [`short_round`]. A proposal waits for its [`entries`]. The [`sweep`] finishes the proposals that their proposers have left behind.
+//!
+//! A transaction over several partitions makes [`attempt`]s, which consist of [`step`]s. Each step is such a request. On a transactional
+//! table, requests pass a [`gate`], and wait for [`locks`].
 
 mod append;
+mod attempt;
 mod ballots;
 mod commit;
 mod companions;
+mod gate;
+mod locks;
+mod migration;
 mod proposing;
 mod purpose;
 mod queue;
 mod round;
 mod short_round;
+mod step;
 mod sweep;
 
 use std::sync::Arc;
@@ -78,6 +86,11 @@ pub(super) struct Transaction {
     proposed: Vec<(Ballot, Outcome)>,
     /// Whether the partition's other transactions wait for this one.
     holds_queue: bool,
+    /// Whether it has passed the partition's gate, and not left it.
+    holds_gate: bool,
+    /// Whether it has waited at the gate or for a lock, and how often it has found a lock.
+    has_waited: bool,
+    polls: u32,
 }
 
 impl Transaction {
@@ -92,26 +105,34 @@ impl Transaction {
             retries: 0,
             has_prepared: false,
             quorum: 0,
-            promises: !matches!(purpose, Purpose::Read(..)),
+            promises: purpose.write_type().is_some(),
             purpose,
             has_followed_data: false,
             ballot_min: 0,
             has_met_wrong_clock: false,
             proposed: Vec::new(),
             holds_queue: false,
+            holds_gate: false,
+            has_waited: false,
+            polls: 0,
         })
     }
 
-    /// Lets the replicas vote that a serial consistency level names. Counters always use SERIAL, because the two levels do not
-    /// order each other.
+    /// Lets the replicas vote that a serial consistency level names. Counters and transactional tables always use SERIAL, because
+    /// the two levels do not order each other.
     fn set_serial(&mut self, cluster: &ClusterState, serial: ConsistencyLevel) {
-        let is_local = serial == ConsistencyLevel::LocalSerial && !self.table.is_counter();
+        let is_local =
+            serial == ConsistencyLevel::LocalSerial && !self.table.is_counter() && !self.table.is_transactional();
         self.datacenter = is_local.then(|| cluster.local_datacenter.clone());
     }
 
     fn serial(&self) -> ConsistencyLevel {
         if self.datacenter.is_some() { ConsistencyLevel::LocalSerial } else { ConsistencyLevel::Serial }
     }
+}
+
+fn dropped() -> CqlError {
+    CqlError::invalid("the table was dropped meanwhile")
 }
 
 /// Refuses a feature while the cluster may have nodes of a release that lacks it.
@@ -128,6 +149,9 @@ pub(crate) struct Proposer {
     dispatcher: Arc<Dispatcher>,
     epoch_log: Arc<EpochLog>,
     queues: Queues,
+    gates: gate::Gates,
+    recoveries: locks::Recoveries,
+    migrations: migration::Migrations,
     companion_requests: CompanionRequests,
     /// The monotonic time until which short rounds ask all voters, because one of them was slow. In milliseconds.
     asks_all_until_ms: AtomicU64,
@@ -135,12 +159,15 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     pub fn new(dispatcher: Arc<Dispatcher>, epoch_log: Arc<EpochLog>) -> Self {
-        let (queues, companion_requests, asks_all_until_ms) = Default::default();
+        let (queues, gates, recoveries, migrations, companion_requests, asks_all_until_ms) = Default::default();
         Proposer {
             context: dispatcher.context.clone(),
             dispatcher,
             epoch_log,
             queues,
+            gates,
+            recoveries,
+            migrations,
             companion_requests,
             asks_all_until_ms,
         }
@@ -174,7 +201,7 @@ impl Proposer {
         transaction.set_serial(cluster, parameters.serial_consistency);
         transaction.level = parameters.consistency;
         transaction.ballot_min = if is_blind { self.context.clock.latest_stored().saturating_add(2) } else { 0 };
-        self.enqueue(transaction, turn);
+        self.admit(transaction, turn);
     }
 
     /// Executes one command of a read at SERIAL or LOCAL_SERIAL.
@@ -188,12 +215,12 @@ impl Proposer {
         let (Some(table), ReadTarget::Partition { token, key }) =
             (cluster.table(command.table.id), command.target.clone())
         else {
-            return turn.ended.push(Ended::Read(run, Err(CqlError::invalid("the table was dropped meanwhile"))));
+            return turn.ended.push(Ended::Read(run, Err(dropped())));
         };
         let (serial, deadline_ms) = (run.level(), run.deadline_ms);
         let mut transaction = Transaction::new(table.clone(), token, key, Purpose::Read(run, command), deadline_ms);
         transaction.set_serial(cluster, serial);
-        self.enqueue(transaction, turn);
+        self.admit(transaction, turn);
     }
 
     /// Executes the part of a counter update that has a request id and concerns one partition.

@@ -3,16 +3,23 @@
 use starling_coordinate::paxos::outcome::Outcome;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::Proposal;
+use starling_planted::Flaw;
 use starling_ring::ConsistencyLevel::{LocalQuorum, Quorum};
 
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::Proposer;
 use crate::coordinator::paxos::round::Round;
+use crate::coordinator::paxos::step::Action;
 use crate::coordinator::write::preparation::{Origin, Prepared, Ready};
 
 impl Round {
     /// The origin of this round's own proposal.
     pub fn origin(&self) -> Origin {
+        if matches!(self.transaction.purpose.action(), Some(Action::Unlock { .. }))
+            && !Flaw::ApplyChecksViewKeys.is_planted()
+        {
+            return Origin::UnfinishedProposal;
+        }
         let voters = if self.transaction.datacenter.is_some() { LocalQuorum } else { Quorum };
         Origin::Proposal { voters, commit: (!self.setting.covers_level).then_some(self.transaction.level) }
     }

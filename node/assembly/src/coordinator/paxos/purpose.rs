@@ -10,12 +10,14 @@ use starling_coordinate::counter::{Increments, PAXOS_SHARD};
 use starling_coordinate::paxos::outcome::{self, Outcome};
 use starling_coordinate::paxos::{Fate, Findings, timestamp_us};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_message::attempt::Note;
 use starling_query::plan::{ConditionalWrite, Verdict};
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget};
 use starling_storage::packed::PackedRead;
 
 use super::append::PendingAppend;
 use super::round::{Round, Setting};
+use super::step::{Action, Step, note_of};
 use super::{Proposer, Transaction};
 use crate::coordinator::call::ClientCall;
 use crate::coordinator::dispatcher::shard::Ended;
@@ -33,7 +35,7 @@ use crate::shared::workloads::work::READ_BYTE_NS;
 /// answers only that the write was not applied.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of a mutation that is kept with its request id, in bytes, so that a retry can write it at the client's level.
-const KEPT_MUTATION_BYTES_MAX: usize = 1 << 20;
+pub(super) const KEPT_MUTATION_BYTES_MAX: usize = 1 << 20;
 
 /// What a transaction is for.
 pub(super) enum Purpose {
@@ -45,6 +47,8 @@ pub(super) enum Purpose {
     Read(Box<ReadRun>, ReadCommand),
     /// An append to the log of a change stream.
     Append(Box<PendingAppend>),
+    /// A step of a transaction on transactional tables.
+    Step(Box<Step>),
     /// Finishing a proposal that was left behind.
     Finish,
 }
@@ -58,7 +62,7 @@ pub(in crate::coordinator) struct Increment {
 }
 
 /// The result of evaluating a transaction on the data.
-enum Decision {
+pub(super) enum Decision {
     /// An earlier proposal has brought this outcome.
     Known(Outcome),
     /// The outcome holds once these mutations are decided. There may be none.
@@ -68,12 +72,26 @@ enum Decision {
 }
 
 impl Purpose {
+    pub fn action(&self) -> Option<&Action> {
+        if let Purpose::Step(step) = self { Some(&step.action) } else { None }
+    }
+
+    /// Whether a round has to wait while this attempt holds the partition's lock.
+    fn waits_for(&self, attempt: u128) -> bool {
+        match self.action() {
+            Some(Action::Lock { lock, .. }) => lock.attempt != attempt,
+            Some(Action::Unlock { .. }) => false,
+            _ => !matches!(self, Purpose::Finish),
+        }
+    }
+
     /// Of several counter updates that share a round, only one can trace it.
     pub fn trace(&self) -> Option<TraceKey> {
         match self {
             Purpose::Write { call, .. } => call.trace,
             Purpose::Count(increments) => increments.iter().find_map(|increment| increment.call.trace),
             Purpose::Read(run, _) => run.trace(),
+            Purpose::Step(step) => step.trace,
             Purpose::Append(_) | Purpose::Finish => None,
         }
     }
@@ -82,6 +100,7 @@ impl Purpose {
         match self {
             Purpose::Write { request_id, .. } => request_id.iter().copied().collect(),
             Purpose::Count(increments) => increments.iter().map(|increment| increment.request_id).collect(),
+            Purpose::Step(step) => step.request_id().into_iter().collect(),
             Purpose::Read(..) | Purpose::Append(_) | Purpose::Finish => Vec::new(),
         }
     }
@@ -91,6 +110,13 @@ impl Purpose {
         match self {
             Purpose::Write { now_s, .. } => *now_s,
             Purpose::Read(_, command) => Some(command.now_s),
+            Purpose::Step(step) => {
+                if let Action::Whole { now_s, .. } = step.action {
+                    now_s
+                } else {
+                    None
+                }
+            }
             Purpose::Count(_) | Purpose::Append(_) | Purpose::Finish => None,
         }
     }
@@ -99,6 +125,7 @@ impl Purpose {
     pub fn write_type(&self) -> Option<WriteType> {
         match self {
             Purpose::Write { .. } | Purpose::Append(_) | Purpose::Finish => Some(WriteType::Cas),
+            Purpose::Step(step) => (!matches!(step.action, Action::Read(_))).then_some(WriteType::Cas),
             Purpose::Count(_) => Some(WriteType::Counter),
             Purpose::Read(..) => None,
         }
@@ -109,16 +136,14 @@ impl Transaction {
     /// The read that travels with the prepare.
     pub(super) fn read_command(&self, context: &Context, now_s: i64) -> Option<ReadCommand> {
         let table = self.table.table;
+        let read_s = || self.purpose.now_s().unwrap_or(now_s - context.clock.disputed_s());
+        let with_grace = |command: ReadCommand| {
+            let gc_grace_s = context.watermark.grace_s(table.id, command.gc_grace_s, command.now_s);
+            ReadCommand { table, gc_grace_s, ..command }
+        };
         match &self.purpose {
-            Purpose::Write { write, .. } => {
-                let now_s = self.purpose.now_s().unwrap_or(now_s - context.clock.disputed_s());
-                let command = write.read_command(now_s);
-                Some(ReadCommand {
-                    table,
-                    gc_grace_s: context.watermark.grace_s(table.id, command.gc_grace_s, now_s),
-                    ..command
-                })
-            }
+            Purpose::Write { write, .. } => Some(with_grace(write.read_command(read_s()))),
+            Purpose::Step(step) => step.read_command(read_s()).map(with_grace),
             Purpose::Count(increments) => {
                 let target = ReadTarget::Partition { token: self.token, key: self.key.clone() };
                 let mut command = ReadCommand::of_stored(table, self.table.has_clustering(), target);
@@ -162,7 +187,11 @@ impl Round {
     }
 
     /// The outcome of an earlier attempt at this conditional write, if one has taken effect.
-    fn earlier_outcome(&self, findings: &Findings, request_id: Option<u128>) -> Result<Option<Outcome>, CqlError> {
+    pub(super) fn earlier_outcome(
+        &self,
+        findings: &Findings,
+        request_id: Option<u128>,
+    ) -> Result<Option<Outcome>, CqlError> {
         if let Some(request_id) = request_id {
             let damaged = || CqlError::Server("the stored outcome of the request is damaged".into());
             return findings.outcome(request_id).map(|stored| Outcome::decode(stored).ok_or_else(damaged)).transpose();
@@ -192,11 +221,19 @@ fn charge_read(call: &ClientCall, round: &Round, data: ReadResult) -> ReadResult
 impl Proposer {
     /// Evaluates the transaction on the data of a quorum, after all earlier decided writes have reached a quorum.
     pub(super) fn decide(&self, mut round: Box<Round>, findings: &Findings, turn: &mut WorkBatch) {
+        let is_clean = findings.is_clean();
+        let decision = match note_of(findings) {
+            Ok(Some(Note::Locked(lock))) if round.transaction.purpose.waits_for(lock.attempt) => {
+                return self.wait_for_lock(round, lock, is_clean, turn);
+            }
+            Ok(_) if round.transaction.purpose.action().is_some() => self.evaluate_step(&mut round, findings),
+            Ok(_) => self.evaluate(&round, findings),
+            Err(error) => Err(error),
+        };
         if let Transaction { purpose: Purpose::Read(run, _), table, key, .. } = &mut *round.transaction {
             run.note_version(Version { key: key.clone(), table: table.table, last_write: findings.last_write() });
         }
-        let is_clean = findings.is_clean();
-        let (outcome, mut mutations) = match self.evaluate(&round, findings) {
+        let (outcome, mut mutations) = match decision {
             Ok(Decision::New(outcome, mutations)) => (outcome, mutations),
             Ok(Decision::Known(outcome)) => {
                 self.release(&round, is_clean, turn);
@@ -215,11 +252,17 @@ impl Proposer {
             self.release(&round, true, turn);
             return self.end(round.transaction, Ok(outcome), turn);
         }
+        // The mutations of a committed transaction are final, and must not be refused.
+        let is_final = matches!(round.transaction.purpose.action(), Some(Action::Unlock { .. }));
         let gc_grace_s = round.transaction.table.options.gc_grace_s;
-        mutations.iter_mut().for_each(|one| self.context.watermark.date_deletions(&mut one.partition, gc_grace_s));
+        for mutation in mutations.iter_mut().filter(|_| !is_final) {
+            self.context.watermark.date_deletions(&mut mutation.partition, gc_grace_s);
+        }
         let proposal = findings.propose(round.setting.ballot, round.transaction.datacenter.clone(), &mutations);
         let max = crate::coordinator::write::legs::mutation_bytes_max(&self.context, &round.transaction.table);
-        if let Some(size) = proposal.mutations.iter().map(|mutation| mutation.0.len()).find(|size| *size > max) {
+        if let Some(size) =
+            proposal.mutations.iter().map(|mutation| mutation.0.len()).find(|size| !is_final && *size > max)
+        {
             self.release(&round, is_clean, turn);
             return self.fail(round.transaction, crate::coordinator::write::legs::too_large(size, max), turn);
         }
@@ -251,7 +294,8 @@ impl Proposer {
                 let verdict = write.evaluate_as_of((&data, command.now_s), *ballot, *now_s, *clock_s)?;
                 // Data that is still later after one restart is from a concurrent plain write, which may win.
                 if let Verdict::Apply(Some(mutation)) = &verdict
-                    && let Some(timestamp) = self.hiding_timestamp(round, &data, mutation)?
+                    && let Some(timestamp) =
+                        self.hiding_timestamp(&round.transaction.table, data.partitions.iter(), mutation)?
                     && !round.transaction.has_followed_data
                 {
                     return Ok(Decision::Outbid(timestamp));
@@ -289,7 +333,9 @@ impl Proposer {
             ),
 
             Purpose::Count(updates) => self.add_up(round, findings, updates, data),
-            Purpose::Read(..) | Purpose::Finish => Ok(Decision::New(Outcome::Rejected(data, *now_s), Vec::new())),
+            Purpose::Read(..) | Purpose::Step(_) | Purpose::Finish => {
+                Ok(Decision::New(Outcome::Rejected(data, *now_s), Vec::new()))
+            }
         }
     }
 
@@ -327,9 +373,13 @@ impl Proposer {
 
     /// Ends a transaction that has no outcome. If one of its proposals may still be decided, the error says "unknown".
     pub(super) fn fail(&self, transaction: Box<Transaction>, error: CqlError, turn: &mut WorkBatch) {
+        let is_lock = matches!(transaction.purpose.action(), Some(Action::Lock { .. }));
         let error = match transaction.purpose {
-            _ if transaction.proposed.is_empty() => error,
-            Purpose::Write { .. } => CqlError::cas_write_unknown(transaction.serial(), 0, transaction.quorum),
+            // A lock writes nothing that a client can see.
+            _ if transaction.proposed.is_empty() || is_lock => error,
+            Purpose::Write { .. } | Purpose::Step(_) => {
+                CqlError::cas_write_unknown(transaction.serial(), 0, transaction.quorum)
+            }
             _ => transaction.timeout(),
         };
         self.end(transaction, Err(error), turn);
@@ -343,6 +393,10 @@ impl Proposer {
         turn: &mut WorkBatch,
     ) {
         self.leave_queue(&mut transaction, turn);
+        let keeps_gate = transaction.holds_gate && matches!(transaction.purpose.action(), Some(Action::Lock { .. }));
+        if transaction.holds_gate && !keeps_gate {
+            self.leave_gate(&transaction.place(), turn);
+        }
         let (context, metrics) = (&*self.context, &self.context.metrics.transactions);
         match transaction.purpose {
             Purpose::Write { call, write, .. } => {
@@ -371,6 +425,7 @@ impl Proposer {
                 turn.ended.push(Ended::Read(run, data));
             }
             Purpose::Append(append) => append.end(result),
+            Purpose::Step(step) => step.end(self, result.map(drop), keeps_gate, turn),
             Purpose::Finish => {}
         }
     }

@@ -17,7 +17,7 @@ use starling_ring::{HostId, ReplicationStrategy, Requirement};
 use starling_storage::model::ReadCommand;
 
 use super::purpose::Purpose;
-use super::{Proposer, Transaction};
+use super::{Proposer, Transaction, dropped};
 use crate::coordinator::Coordinator;
 use crate::coordinator::dispatcher::step::order;
 use crate::coordinator::dispatcher::turn::WorkBatch;
@@ -123,7 +123,6 @@ impl Proposer {
 
     /// Chooses the voters and the ballot. `None`: the table has no companions yet.
     fn setting(&self, transaction: &mut Transaction) -> Result<Option<Setting>, CqlError> {
-        let dropped = || CqlError::invalid("the table was dropped meanwhile");
         let cluster = self.context.cluster_state().ok_or_else(dropped)?;
         let table = cluster.table(transaction.table.table.id).ok_or_else(dropped)?;
         let name = &table.keyspace;
@@ -236,7 +235,7 @@ impl Proposer {
     /// one replica, and a later round with other replicas would miss it.
     fn repair_and_decide(&self, round: Box<Round>, findings: Findings, turn: &mut WorkBatch) {
         // A counter update depends only on the shard that Paxos writes.
-        let repairs = round.transaction.table.options.repairs_reads()
+        let repairs = (round.transaction.table.options.repairs_reads() || round.transaction.table.is_transactional())
             && !matches!(round.transaction.purpose, Purpose::Count(_))
             && !is_planted(Bug::SerialReadWithoutRepair);
         let repair = round.setting.command.as_ref().filter(|_| repairs).and_then(|command| findings.repair(command));

@@ -1,4 +1,5 @@
-//! Scans this node's Paxos state for proposals that were accepted and never committed, and finishes them.
+//! Scans this node's Paxos state for proposals that were accepted and never committed, and finishes them. It does the same for
+//! the locks that transactions have left behind.
 //!
 //! Such a proposal may be decided, so it cannot expire. Until it is finished, it holds back the repair watermark of its table.
 //! Of a state that is larger than a page, a sweep reads only the tokens that were written since the last sweep, or were unfinished then.
@@ -10,8 +11,9 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 use starling_catalog::schema::{Companion, Table};
 use starling_cluster::LogPosition;
-use starling_coordinate::paxos::acceptor;
+use starling_coordinate::paxos::{acceptor, note};
 use starling_message::Accepted;
+use starling_message::attempt::Lock;
 use starling_planted::{Flaw, Limit, limit};
 use starling_ring::Token;
 use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
@@ -71,6 +73,7 @@ impl Sweeper {
                 && began_us >= *until_us
             {
                 let Some(sweep) = Sweep::begin(coordinator, cluster, table, unfinished.take()) else { return step };
+                coordinator.proposer.follow_migration(table);
                 *state = State::Running(sweep);
             }
             let State::Running(sweep) = state else { continue };
@@ -156,11 +159,19 @@ impl Sweep {
         let timeout_ms = coordinator.context.live.write_timeout_ms.get();
         let abandoned_before_us = (coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000).cast_signed();
         let stamp_time = &coordinator.context.clock.stamp_time;
-        for partition in page.into_iter().filter(acceptor::is_unfinished) {
+        for partition in page {
+            let (lock, is_unfinished) = (note::stored_lock(&partition).ok()?, acceptor::is_unfinished(&partition));
+            if lock.is_none() && !is_unfinished {
+                continue;
+            }
             if self.unfinished.len() < UNFINISHED_MAX {
                 self.unfinished.insert(partition.token);
             }
             if !cluster.is_owner(table.table.id, partition.token) {
+                continue;
+            }
+            lock.into_iter().for_each(|lock| self.on_lock(coordinator, table, &partition, lock));
+            if !is_unfinished {
                 continue;
             }
             let Accepted { ballot, proposal, .. } = acceptor::decode(&partition).ok()?.accepted?;
@@ -178,6 +189,24 @@ impl Sweep {
             }
         }
         Some(())
+    }
+
+    /// A transaction's writes have a later stamp than the ballot of its lock, and its decision lasts beyond the lock's deadline.
+    fn on_lock(
+        &mut self,
+        coordinator: &Coordinator,
+        table: &Arc<Table>,
+        partition: &Partition,
+        (ballot, lock): (u64, Lock),
+    ) {
+        let (clock, proposer) = (&coordinator.context.clock, &coordinator.proposer);
+        let is_dated = clock.is_plausible(ballot) && clock.is_plausible(lock.began);
+        self.oldest_s =
+            self.oldest_s.min(if is_dated { clock.stamp_time.issued_s(ballot.min(lock.deadline)) } else { 0 });
+        if proposer.is_abandoned(&lock) && self.finished < limit(Limit::SweepProposals, FINISHED_MAX) {
+            self.finished += 1;
+            coordinator.in_turn(|turn| proposer.recover(table, (partition.token, &partition.key), lock, turn));
+        }
     }
 }
 

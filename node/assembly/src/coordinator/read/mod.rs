@@ -262,10 +262,14 @@ impl Coordinator {
     ) {
         let rules = operation.table().role().rules();
         let level = if rules.is_read_at_quorum { ConsistencyLevel::Quorum } else { level };
+        let is_raised = operation.table().has_serial_reads()
+            && level != ConsistencyLevel::Any
+            && !(operation.is_scan() || operation.has_search() || level.is_serial());
+        let level = if is_raised { ConsistencyLevel::Serial } else { level };
         let is_linearizable = level.is_serial() && rules.supports_paxos;
         if is_linearizable {
             // As in Cassandra, a paged read is answered partition by partition.
-            let is_single = !operation.names_several_unpaged();
+            let is_single = is_raised || !operation.names_several_unpaged();
             let several = || {
                 CqlError::invalid("SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time")
             };

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 
 use starling_coordinate::{Order, WriteCoordination, WriteLeg};
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_message::attempt::Commit;
 use starling_message::{Payload, Proposal};
 use starling_planted::{Bug, is_planted};
 use starling_query::plan::{NewEntries, TableMutation};
@@ -38,7 +39,7 @@ pub(crate) enum Origin {
     /// A new proposal of Paxos. A serial read can show it as soon as `voters` have accepted it, and any later round may finish it.
     /// `commit` is the client's level, if the voters do not cover that level.
     Proposal { voters: ConsistencyLevel, commit: Option<ConsistencyLevel> },
-    /// A proposal that an earlier round has left.
+    /// A proposal that an earlier round has left, or a part of a committed transaction.
     UnfinishedProposal,
     /// A hint for this node.
     Hint,
@@ -103,6 +104,12 @@ impl Mutations for Payload {
 impl Mutations for Proposal {
     fn mutations(&self) -> impl Iterator<Item = Cow<'_, Mutation>> {
         self.mutations.iter().flat_map(Payload::mutations)
+    }
+}
+
+impl Mutations for Commit {
+    fn mutations(&self) -> impl Iterator<Item = Cow<'_, Mutation>> {
+        self.parts.iter().flat_map(|part| &part.mutations).flat_map(Payload::mutations)
     }
 }
 

@@ -82,6 +82,14 @@ impl<'a> TableReader<'a> {
         self.logged.commit(&[mutation], Durability::NoSync).map(drop)
     }
 
+    /// Makes the transactions whole that the snapshot has caught in part. A restore to a point in time gets their writes from the stream.
+    #[doc(hidden)]
+    pub fn add_locked_parts(&self, table: &Table) -> Result<(), String> {
+        super::locked_parts::find(self.checkpoints, table)?.values().try_for_each(|encoded| {
+            self.add(Mutation::decode(encoded).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+        })
+    }
+
     /// Limits the following pages to a part of the table.
     pub(super) fn restrict(&mut self, target: ReadTarget) {
         self.command.target = target;

@@ -3,6 +3,8 @@
 mod change_log;
 mod definition;
 #[doc(hidden)]
+pub mod locked_parts;
+#[doc(hidden)]
 pub mod logged_parts;
 mod merge;
 mod point_in_time;

@@ -134,11 +134,13 @@ impl Selection {
                     cursors_id: None,
                     ..with_types_of(&target, table)?
                 };
+                copy.forget_transactions();
                 copy.renew_indexes(&target, &table.name, &mut next.next_table_id)?;
                 copy.renew_views(&target, &mut next.next_table_id)?;
                 target.tables.insert(table.name.clone(), Arc::new(copy));
             }
             next.keyspaces.insert(name.clone(), Arc::new(target));
+            next.add_transaction_tables(name)?;
         }
         Ok(next)
     }

@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use starling_catalog::schema::TableRole;
 use starling_cluster::LogPosition;
 use starling_message::TRANSACTIONS_SINCE;
+use starling_planted::Flaw;
 use starling_ring::HostId;
 use starling_storage::model::TableId;
 
@@ -149,8 +151,15 @@ impl WatermarkGossip {
                 .min()
                 .unwrap_or_else(|| time_without_peers(cluster, id, no_peers_s, now_s));
             let ranges = cluster.table_ranges(id).filter(|_| table.first_companion.is_some());
-            let proposals_s =
-                ranges.map(|ranges| context.watermark.unfinished_since_s(id, ranges.history.last_change()));
+            // A decision has to stay for as long as any table has a lock of its transaction.
+            let has_decisions = table.role() == TableRole::Decisions && !Flaw::DecisionOutlivedByLock.is_planted();
+            let keyspace = cluster.schema().keyspace(&table.keyspace).filter(|_| has_decisions);
+            let locked =
+                keyspace.into_iter().flat_map(|keyspace| keyspace.tables.values()).filter(|one| one.is_transactional());
+            let proposals_s = ranges.and_then(|ranges| {
+                let since_s = |id| context.watermark.unfinished_since_s(id, ranges.history.last_change());
+                locked.map(|one| one.table.id).chain([id]).map(since_s).min()
+            });
             let batches_s = batches.get(&id).map(|at_s| at_s.unsigned_abs());
             // A publisher may write an entry of the outbox again.
             let outbox_s = context.store.outboxes().of(id).and_then(|outbox| match outbox.is_loaded() {

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use starling_catalog::schema::{Companion, Table, TableRole};
 use starling_coordinate::counter::{Folding, Increments, leader_shard};
-use starling_coordinate::paxos::{Slot, acceptor, outcome, timestamp_us};
+use starling_coordinate::paxos::{Slot, acceptor, note, outcome, timestamp_us};
 use starling_message::{
     Ballot, PartitionAnswer, PartitionStep, PaxosState, Payload, Prepare, Promise, ReplicaAnswer, ReplicaFailure,
 };
@@ -172,7 +172,8 @@ impl Execution<'_> {
     fn prepare(&self, prepare: &Prepare) -> Result<Effect, Stop> {
         // The state is read first: the data then has every write that the state calls applied.
         let slot = self.slot()?;
-        let (mut state, floor) = (self.state(&slot)?, self.floor()?);
+        let (stored, floor) = (self.read(&slot.read_command())?.partitions.pop(), self.floor()?);
+        let mut state = stored.as_ref().map(acceptor::decode).transpose()?.unwrap_or_default();
         let failed = self.locks.failed_accepts.ballot((self.job.table().id, slot.token));
         state.promised = state.promised.max(failed.unwrap_or(0));
         let promised = prepare.promises.then_some(prepare.ballot);
@@ -186,7 +187,7 @@ impl Execution<'_> {
             data = Some(Payload(self.read(&command)?.encode()));
             self.locks.context.check_answered(&command, self.cluster.metadata.position)?;
         }
-        let mut outcomes = Vec::new();
+        let mut outcomes = Vec::from_iter(stored.as_ref().and_then(note::report));
         for id in &prepare.request_ids {
             let slot = outcome::slot(self.companion(Companion::Requests)?, slot.token, &slot.key, *id);
             let stored = self.read(&slot.read_command())?.partitions.first().and_then(outcome::stored);

@@ -4,6 +4,7 @@
 //! change of the range's replicas.
 //!
 //! A new materialized view fences the writes to its base table, because a coordinator that lacks the view makes no entries.
+//! So does `transactional_mode`, because a coordinator that lacks it does not use Paxos.
 //!
 //! A snapshot counts as a change of replicas, so that a node that was away takes its checkpoint before it gets later writes by
 //! hints, repair or read repair. Requests of clients are fenced by a snapshot only from the cluster state after the snapshot's
@@ -48,7 +49,7 @@ impl ClusterState {
         // For tables that this node does not know the store decides.
         let Some(ranges) = self.table_ranges(table) else { return Ok(()) };
         self.check_changes(fence, ranges.history.changed_at(token))?;
-        if self.views_since_epoch(table) > fence.position.epoch {
+        if self.writes_since_epoch(table) > fence.position.epoch {
             return Err(ReplicaAnswer::Stale(self.metadata.position));
         }
         self.check_owner(ranges.written(), token)
@@ -95,7 +96,7 @@ impl ClusterState {
     pub(crate) fn check_committed(&self, place: WritePlace) -> Check {
         let Some(ranges) = self.table_ranges(place.table) else { return Ok(()) };
         if ranges.history.changed_at(place.token) > place.position
-            || self.views_since_epoch(place.table) > place.position.epoch
+            || self.writes_since_epoch(place.table) > place.position.epoch
         {
             return Err(ReplicaAnswer::Stale(self.metadata.position));
         }

@@ -38,6 +38,8 @@ struct Layout {
     captured: Vec<Arc<Table>>,
     /// The tables that have materialized views.
     base_tables: BTreeMap<TableId, BaseTable>,
+    /// See [`ClusterState::writes_since_epoch`].
+    writes_since: BTreeMap<TableId, u64>,
     paxos_tables: BTreeSet<TableId>,
     partition_limits: BTreeMap<TableId, PartitionRateLimit>,
     ranges_changed_at: LogPosition,
@@ -130,6 +132,11 @@ impl Layout {
         let stored = metadata.schema.stored_tables();
         let all = || schema.tables().chain(&stored);
         let base_tables = BaseTable::all(&schema);
+        let since = |table: &Arc<Table>| {
+            let of_views = base_tables.get(&table.table.id).map(|base| base.since_epoch);
+            Some((table.table.id, of_views.max(table.migrating_since_epoch())?))
+        };
+        let writes_since = schema.tables().filter_map(since).collect();
         let table_ranges = all().filter_map(of_table).collect();
         let tables = all().map(|table| (table.table.id, table.clone())).collect();
         let paxos_tables = all().filter_map(|table| Some(table.companion(Companion::Paxos)?.id)).collect();
@@ -151,6 +158,7 @@ impl Layout {
             stored,
             captured,
             base_tables,
+            writes_since,
             paxos_tables,
             partition_limits,
             ranges_changed_at,
@@ -307,10 +315,11 @@ impl ClusterState {
         self.layout.base_tables.values().flat_map(|base| base.plans.iter().flatten())
     }
 
-    /// The epoch in which the latest build of a table's materialized views began; 0 if it has no views.
+    /// The epoch that a coordinator must know to write to a table: that of the latest build of a view, or the one in which the table
+    /// became transactional. Otherwise 0.
     #[inline]
-    pub(super) fn views_since_epoch(&self, table: TableId) -> u64 {
-        self.layout.base_tables.get(&table).map_or(0, |base| base.since_epoch)
+    pub(super) fn writes_since_epoch(&self, table: TableId) -> u64 {
+        self.layout.writes_since.get(&table).copied().unwrap_or(0)
     }
 
     /// The last epoch that has made earlier writes invalid: by a change of replicas, or by a new materialized view.

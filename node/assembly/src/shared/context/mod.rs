@@ -25,6 +25,7 @@ use super::config::NodeConfig;
 use super::idle_marks::IdleMarks;
 use super::live_settings::{LiveSettings, longest_ms};
 use super::metrics::RequestMetrics;
+use super::metrics::attempts::AttemptMetrics;
 use super::outbox_admission::Admission;
 use super::paging_key::PagingKey;
 use super::platform::{Platform, WritePlace};
@@ -65,6 +66,7 @@ pub(crate) struct Context {
     pub paging_key: PagingKey,
     /// Counters of clients' requests.
     pub metrics: RequestMetrics,
+    pub attempts: AttemptMetrics,
     pub statistics: Statistics,
     pub workloads: Workloads,
     pub traces: Traces,
@@ -96,6 +98,7 @@ impl Context {
         let (metrics, cluster_state, ranges_changed_epoch) =
             (RequestMetrics::default(), ShardedLock::new(None), AtomicU64::new(0));
         Context {
+            attempts: AttemptMetrics::default(),
             statistics: Statistics::default(),
             workloads: Workloads::default(),
             traces: Traces::default(),

@@ -1,6 +1,8 @@
 //! Counters and latencies of clients' requests: relaxed atomics, without locks or allocations. Pure: durations come in
 //! as arguments.
 
+#[doc(hidden)]
+pub mod attempts;
 mod histogram;
 mod transactions;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use starling_message::ReplicaWork;
+use starling_query::plan::transaction::BoundTransaction;
 use starling_query::plan::{EXPLAIN_COLUMN, Operation, Page, counted, path_text};
 use starling_ring::ConsistencyLevel;
 use starling_storage::index::LookupPath;
@@ -33,6 +34,14 @@ impl From<String> for Plan {
     }
 }
 
+fn replicas_line(cluster: &ClusterState, keyspace: &str, token: starling_ring::Token) -> Option<String> {
+    let replicas = cluster.placement(keyspace)?.replicas(token).iter().filter_map(|index| {
+        let address = cluster.topology().member(*index)?.listen_address;
+        Some(if cluster.is_alive(*index) { address.to_string() } else { format!("{address} (down)") })
+    });
+    Some(format!("replicas of token {token}: {}", replicas.collect::<Vec<_>>().join(", ")))
+}
+
 impl Plan {
     /// `probed` says how this node would answer the first lookup. `None` for statements that neither read nor write rows.
     pub fn of(
@@ -50,18 +59,22 @@ impl Plan {
         };
         let mut listed = Vec::new();
         operation.for_each_partition(|table, token, _| {
-            let Some(placement) = cluster.placement(&table.keyspace).filter(|_| listed.len() < PARTITIONS_SHOWN) else {
-                return;
-            };
-            let replicas = placement.replicas(token).iter().filter_map(|index| {
-                let address = cluster.topology().member(*index)?.listen_address;
-                Some(if cluster.is_alive(*index) { address.to_string() } else { format!("{address} (down)") })
-            });
-            listed.push(format!("replicas of token {token}: {}", replicas.collect::<Vec<_>>().join(", ")));
+            if listed.len() < PARTITIONS_SHOWN {
+                listed.extend(replicas_line(cluster, &table.keyspace, token));
+            }
         });
         let is_virtual = matches!(operation, Operation::Read(read) if read.is_virtual());
         plan.children.extend(listed.into_iter().filter(|_| !is_virtual).map(Plan::from));
         Some(plan)
+    }
+
+    pub fn of_transaction(bound: &BoundTransaction, level: ConsistencyLevel, cluster: &ClusterState) -> Plan {
+        let ((title, steps), shown) = (bound.explain(), bound.participants().iter().take(PARTITIONS_SHOWN));
+        let replicas = shown.filter_map(|one| replicas_line(cluster, &one.table.keyspace, one.token));
+        Plan {
+            children: steps.into_iter().chain(replicas).map(Plan::from).collect(),
+            ..format!("{title} at {level}").into()
+        }
     }
 
     /// The plan, with what the replicas did for the trace's request.

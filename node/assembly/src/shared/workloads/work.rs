@@ -3,6 +3,7 @@
 //! Short steps are estimated, because reading a thread's CPU clock would cost a tenth of such a step, and because a commit serves many roles at once.
 //! Replicas measure their long reads, whose work the coordinator cannot see.
 
+use starling_query::plan::transaction::BoundTransaction;
 use starling_query::plan::{Operation, TableMutation};
 use starling_storage::committer;
 
@@ -52,4 +53,17 @@ pub(crate) fn of_writes(cluster: &ClusterState, operation: &Operation) -> u64 {
             replicas as u64 * (further_ns + copies as u64 * (WRITE_NS + sizes.next().unwrap_or(0) * WRITE_BYTE_NS));
     });
     work_ns
+}
+
+/// The work of a transaction's rounds.
+pub(crate) fn of_transaction(cluster: &ClusterState, bound: &BoundTransaction) -> u64 {
+    let (count, Some(first)) = (bound.participants().len() as u64, bound.participants().first()) else { return 0 };
+    let replicas =
+        cluster.table_ranges(first.table.table.id).map_or(1, |ranges| ranges.written().replicas(first.token).len());
+    let each_ns = match (bound.is_read_only(), bound.is_single_round()) {
+        (true, _) => 2 * count * READ_NS,
+        (false, true) => PAXOS_NS + WRITE_NS,
+        (false, false) => (2 * count + 1) * PAXOS_NS + count * WRITE_NS,
+    };
+    replicas as u64 * each_ns
 }

@@ -14,7 +14,7 @@ use crate::schema::error::{config, invalid, syntax, table_exists};
 use crate::schema::given_property::properties;
 use crate::schema::property::Properties;
 use crate::schema::rate_limit::{self, PartitionRateLimit};
-use crate::schema::{CLIENT_TIMESTAMPS, Keyspace, Schema, Table, TableOptions, stream, table_options};
+use crate::schema::{CLIENT_TIMESTAMPS, Keyspace, Schema, Table, TableOptions, stream, table_options, transactional};
 
 /// Why neither a view nor its base table can have `gc_grace_seconds = 0`.
 const NEEDS_HINTS: &str = "because its writes would get no hints";
@@ -153,7 +153,7 @@ fn with_properties(
     {
         warnings.push(format!("{} has no effect on a materialized view", rate_limit::WRITES));
     }
-    let ignored = [stream::OPTION, CLIENT_TIMESTAMPS]
+    let ignored = [stream::OPTION, CLIENT_TIMESTAMPS, transactional::OPTION]
         .into_iter()
         .filter(|name| given.contains_key(*name) && options.texts.contains_key(*name));
     warnings.extend(

@@ -70,6 +70,9 @@ impl Terms<'_> {
                 Ok(Term::Marker(index, receiver.cql_type.clone()))
             }
             TermKind::Function(call) => {
+                if let Some((index, text)) = call.as_reference() {
+                    return self.reference(index, text, receiver);
+                }
                 let (function, arguments) = self.call(call, Some(&receiver.cql_type))?;
                 check_assignable(&function.returns, receiver, &format!("function system.{}", function.name))?;
                 let returns = function.returns.clone();
@@ -118,6 +121,23 @@ impl Terms<'_> {
                 self.composite(term, receiver)
             }
         }
+    }
+
+    /// A transaction binds the value of a reference once it has read the row.
+    fn reference(&mut self, index: usize, text: &str, receiver: &Receiver) -> Result<Term, CqlError> {
+        let (slot, cql_type) = self.reference_slot(index)?;
+        if !assignable(&cql_type, &receiver.cql_type) {
+            let Receiver { name, cql_type: wanted, .. } = receiver;
+            return Err(invalid(format!("Invalid reference type {cql_type} ({text}) for \"{name}\" of type {wanted}")));
+        }
+        self.variables.count_type_memory(&cql_type)?;
+        self.variables.used_references.push(index);
+        Ok(validated(Term::Marker(slot, cql_type.clone()), &cql_type, receiver))
+    }
+
+    fn reference_slot(&self, index: usize) -> Result<(usize, CqlType), CqlError> {
+        let slot = self.variables.references.as_ref().and_then(|references| references.get(index));
+        slot.cloned().ok_or_else(|| invalid("Only a transaction can have references"))
     }
 
     /// Resolves the type name of a cast or type hint.
@@ -176,6 +196,9 @@ impl Terms<'_> {
             }
             TermKind::Function(call) if function::is_from_json(&call.name) => None,
             TermKind::Function(call) => {
+                if let Some((index, _)) = call.as_reference() {
+                    return Ok(Some(self.reference_slot(index)?.1));
+                }
                 let types = self.argument_types(call)?;
                 Some(function::resolve(&call.name, &types, None, self.info)?.returns)
             }

@@ -1,6 +1,6 @@
 //! Changes of single columns by UPDATE, INSERT and DELETE.
 
-use starling_cql_lite::ast::{self, AssignmentOperation};
+use starling_cql_lite::ast::{self, ArithmeticOperator, AssignmentOperation};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
@@ -45,8 +45,8 @@ pub(crate) enum Change {
     DeleteElement(Term),
     /// Sets the field of a user-defined type at this position. Null deletes the field.
     SetField(usize, Term),
-    /// Adds to a number, or appends to a text. Only a statement with a condition can, because it reads the row.
-    Increase(Term),
+    /// Adds to a number, or appends to a text. Only a statement with a condition or in a transaction can, because it reads the row.
+    Increase(Term, Sum),
     /// Adds to a counter, or subtracts from it.
     Count {
         /// The amount.
@@ -54,6 +54,22 @@ pub(crate) enum Change {
         /// Whether the amount is subtracted.
         subtracts: bool,
     },
+}
+
+/// How [`Change::Increase`] treats its amount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sum {
+    /// It is added, and must not be null.
+    Conditional,
+    /// In a transaction, null changes nothing.
+    Add,
+    Subtract,
+}
+
+impl Sum {
+    pub fn operator(self) -> ArithmeticOperator {
+        if self == Sum::Subtract { ArithmeticOperator::Subtract } else { ArithmeticOperator::Add }
+    }
 }
 
 impl Assignment {
@@ -68,7 +84,7 @@ impl Assignment {
             Change::Remove(_) | Change::SetElement { .. } | Change::DeleteElement(_) => {
                 matches!(info.column(self.column).cql_type, CqlType::List(_))
             }
-            Change::Increase(_) => true,
+            Change::Increase(..) => true,
             _ => false,
         }
     }
@@ -85,10 +101,26 @@ impl Assignment {
             AssignmentOperation::Add(value)
                 if is_text || (is_numeric(&own.cql_type) && own.cql_type != CqlType::Counter) =>
             {
-                Ok(Assignment { column, change: Change::Increase(terms.prepare(value, &own)?) })
+                Ok(Assignment { column, change: Change::Increase(terms.prepare(value, &own)?, Sum::Conditional) })
             }
             _ => Assignment::prepare(terms, column, operation),
         }
+    }
+
+    /// Prepares one assignment of an UPDATE in a transaction.
+    pub fn prepare_transactional(
+        terms: &mut Terms<'_>,
+        column: usize,
+        operation: &AssignmentOperation,
+    ) -> Result<Assignment, CqlError> {
+        let own = Receiver::column(terms.info, column);
+        let (is_number, is_text) = (is_numeric(&own.cql_type), matches!(own.cql_type, CqlType::Ascii | CqlType::Text));
+        let (amount, sum) = match operation {
+            AssignmentOperation::Add(amount) if is_number || is_text => (amount, Sum::Add),
+            AssignmentOperation::Subtract(amount) if is_number => (amount, Sum::Subtract),
+            _ => return Assignment::prepare(terms, column, operation),
+        };
+        Ok(Assignment { column, change: Change::Increase(terms.prepare(amount, &own)?, sum) })
     }
 
     /// Prepares one assignment of an UPDATE.

@@ -51,17 +51,7 @@ pub(crate) fn prepare(
     }
     let mut modifications = Vec::with_capacity(batch.statements.len());
     for statement in &batch.statements {
-        let table = match &statement.kind {
-            BatchStatementKind::Insert(insert) => &insert.table,
-            BatchStatementKind::Update(update) => &update.table,
-            BatchStatementKind::Delete(delete) => &delete.table,
-        };
-        let info = Arc::new(names::table(schema, session, table)?);
-        modifications.push(Arc::new(match &statement.kind {
-            BatchStatementKind::Insert(insert) => statement::insert(&info, variables, insert)?,
-            BatchStatementKind::Update(update) => statement::update(&info, variables, update)?,
-            BatchStatementKind::Delete(delete) => statement::delete(&info, variables, delete)?,
-        }));
+        modifications.push(prepare_part(schema, session, variables, &statement.kind)?);
     }
     check_statements(batch.kind, batch.using.timestamp.is_some(), modifications.iter().map(|own| &**own))?;
     let attributes = match (modifications.first(), &batch.using.timestamp) {
@@ -75,6 +65,26 @@ pub(crate) fn prepare(
     Ok(BatchPlan { kind: batch.kind, attributes, modifications })
 }
 
+/// Prepares one statement of a batch or a transaction.
+pub(crate) fn prepare_part(
+    schema: &Schema,
+    session: Option<&str>,
+    variables: &mut Variables,
+    kind: &BatchStatementKind,
+) -> Result<Arc<Modification>, CqlError> {
+    let table = match kind {
+        BatchStatementKind::Insert(insert) => &insert.table,
+        BatchStatementKind::Update(update) => &update.table,
+        BatchStatementKind::Delete(delete) => &delete.table,
+    };
+    let info = Arc::new(names::table(schema, session, table)?);
+    Ok(Arc::new(match kind {
+        BatchStatementKind::Insert(insert) => statement::insert(&info, variables, insert)?,
+        BatchStatementKind::Update(update) => statement::update(&info, variables, update)?,
+        BatchStatementKind::Delete(delete) => statement::delete(&info, variables, delete)?,
+    }))
+}
+
 /// Refuses statements that cannot be in a batch of this kind, or with each other. `has_timestamp`: whether the batch has
 /// `USING TIMESTAMP`.
 pub(crate) fn check_statements<'a>(
@@ -86,6 +96,7 @@ pub(crate) fn check_statements<'a>(
     let has_conditions = statements.clone().any(|statement| statement.precondition.is_some());
     let has_counters = tables.clone().any(|table| table.is_counter());
     let has_others = tables.clone().any(|table| !table.is_counter());
+    let transactional = tables.clone().filter(|table| table.is_transactional()).count();
     let first = tables.next();
     Err(invalid(if has_timestamp && has_conditions {
         "Cannot provide custom timestamp for conditional BATCH"
@@ -99,6 +110,10 @@ pub(crate) fn check_statements<'a>(
         "Counter and non-counter mutations cannot exist in the same batch"
     } else if kind == BatchKind::Logged && has_counters {
         "Cannot include a counter statement in a logged batch"
+    } else if transactional > 0 && has_timestamp {
+        statement::CUSTOM_TIMESTAMP
+    } else if transactional > 0 && transactional < statements.clone().count() {
+        "Tables with and without transactional_mode cannot exist in the same batch"
     } else if has_conditions && tables.any(|table| Some(table.table) != first.map(|first| first.table)) {
         "Batch with conditions cannot span multiple tables"
     } else {

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use starling_cql_lite::ast::ArithmeticOperator;
 use starling_cql_lite::collection::{Elements, all_elements, tuple_fields};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
@@ -12,7 +11,7 @@ use starling_ordering::time::Stamp;
 use starling_storage::merge::merge_column;
 use starling_storage::model::{Cell, CellContent, ColumnData, Deletion, Expiry};
 
-use super::assignment::{Assignment, Change};
+use super::assignment::{Assignment, Change, Sum};
 use super::counter;
 use super::sums::{check_summed, value_bytes};
 use super::working_list::WorkingList;
@@ -99,7 +98,7 @@ impl Writer {
                 cells += data.cells.len();
                 check_cells(cells)?;
                 // A sum includes the earlier changes of its cell, so it replaces them even if it is the smaller value.
-                let is_sum = || matches!(assignment.change, Change::Increase(_));
+                let is_sum = || matches!(assignment.change, Change::Increase(..));
                 if is_sum() {
                     summed_bytes += value_bytes(&data);
                     check_summed(summed_bytes)?;
@@ -181,12 +180,14 @@ impl Writer {
                 TermValue::Null => (None, vec![self.field(*position, None)]),
                 TermValue::Value(value) => (None, vec![self.field(*position, Some(value))]),
             },
-            Change::Increase(term) => match (list.first(), value(term)?) {
-                (_, TermValue::Null) => return Err(invalid("Invalid null value for an addition")),
-                (None, _) | (_, TermValue::Unset) => return Ok(None),
+            Change::Increase(term, sum) => match (list.first(), value(term)?) {
+                (_, TermValue::Null) if *sum == Sum::Conditional => {
+                    return Err(invalid("Invalid null value for an addition"));
+                }
+                (None, _) | (_, TermValue::Null | TermValue::Unset) => return Ok(None),
                 (Some(old), TermValue::Value(added)) => {
                     let operands = ((&old.value[..], cql_type), (&added[..], cql_type));
-                    let sum = arithmetic::evaluate(ArithmeticOperator::Add, operands.0, operands.1, cql_type)?;
+                    let sum = arithmetic::evaluate(sum.operator(), operands.0, operands.1, cql_type)?;
                     (None, sum.map(|sum| self.live(None, sum)).into_iter().collect())
                 }
             },

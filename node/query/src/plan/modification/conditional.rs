@@ -287,7 +287,7 @@ impl ConditionalWrite {
 
 /// Makes the deletion of a partition or range one microsecond older than the other writes of its batch. As in Cassandra, a
 /// conditional batch can thus replace the contents of a partition.
-fn backdate_deletions(partition: &mut Partition) {
+pub(crate) fn backdate_deletions(partition: &mut Partition) {
     let ranges = partition.range_tombstones.iter_mut().map(|range| &mut range.deletion);
     let rows = partition.rows.iter_mut().filter_map(|(_, row)| row.deletion.as_mut());
     for deletion in ranges.chain(rows).chain(&mut partition.deletion) {

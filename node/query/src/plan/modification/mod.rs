@@ -17,6 +17,6 @@ pub(crate) mod list_state;
 pub(crate) mod pending;
 pub(crate) mod statement;
 mod stored_size;
-mod sums;
+pub(crate) mod sums;
 pub(crate) mod working_list;
 pub(crate) mod write;

@@ -20,6 +20,8 @@ use crate::plan::restrictions::relation::{Condition, Relations, Restriction};
 use crate::plan::restrictions::restriction::{Purpose, Restrictions};
 use crate::plan::variables::{Receiver, Variables};
 
+pub(super) const CUSTOM_TIMESTAMP: &str = "Cannot provide custom timestamp for a table with transactional_mode";
+
 /// What a modification does to the rows that it selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -126,12 +128,15 @@ fn inserted_values(
     }
     let mut inserted: Vec<(usize, Term)> = Vec::with_capacity(columns.len());
     for (name, value) in columns.iter().zip(values) {
-        let index = terms.info.find(name)?;
+        let (index, used) = (terms.info.find(name)?, terms.variables.used_references.len());
         if inserted.iter().any(|(other, _)| *other == index) {
             return Err(invalid("The column names contains duplicates"));
         }
         let receiver = Receiver::column(terms.info, index);
         inserted.push((index, terms.prepare(value, &receiver)?));
+        if terms.variables.used_references.len() > used && is_key(terms.info, index) {
+            return Err(invalid(format!("Value reference {value} cannot be used to insert PRIMARY KEY column {name}")));
+        }
     }
     Ok(inserted)
 }
@@ -153,7 +158,11 @@ pub(crate) fn update(
             return Err(invalid(format!("PRIMARY KEY part {} found in SET part", assignment.column)));
         }
         // The parser has refused contradictory assignments to one column.
-        let prepare = if precondition.is_some() { Assignment::prepare_conditional } else { Assignment::prepare };
+        let prepare = match (&terms.variables.references, &precondition) {
+            (Some(_), _) => Assignment::prepare_transactional,
+            (None, Some(_)) => Assignment::prepare_conditional,
+            (None, None) => Assignment::prepare,
+        };
         assignments.push(prepare(&mut terms, index, &assignment.operation)?);
     }
     let relations = Relations::prepare(&mut terms, &update.relations)?;
@@ -266,6 +275,8 @@ fn check_attributes(info: &TableInfo, clauses: &Clauses) -> Result<(), CqlError>
         "Conditional updates are not supported on counter tables"
     } else if is_conditional && timestamp.is_some() {
         "Cannot provide custom timestamp for conditional updates"
+    } else if timestamp.is_some() && info.table.is_transactional() {
+        CUSTOM_TIMESTAMP
     } else if is_counter && timestamp.is_some() {
         "Cannot provide custom timestamp for counter updates"
     } else if is_counter && ttl.is_some() {
@@ -336,7 +347,7 @@ impl Modification {
     /// Indices of the columns that the statement adds to, as in `v = v + 1`. Counters and collections are not among them.
     pub fn increased_columns(&self) -> impl Iterator<Item = usize> {
         let assignments = self.regular.iter().chain(&self.statics);
-        assignments.filter(|own| matches!(own.change, Change::Increase(_))).map(|own| own.column)
+        assignments.filter(|own| matches!(own.change, Change::Increase(..))).map(|own| own.column)
     }
 
     /// Whether the statement depends on the contents of lists in regular columns.

@@ -36,7 +36,7 @@ pub(super) fn value_bytes(sum: &ColumnData) -> usize {
 
 /// The sums of a batch so far.
 #[derive(Default)]
-pub(super) struct Sums {
+pub(crate) struct Sums {
     /// The latest sum of each cell, by clustering key (`None` for static columns) and column.
     latest: BTreeMap<Option<Bytes>, BTreeMap<ColumnId, ColumnData>>,
     /// The size of all sums that were computed, in bytes.

@@ -140,6 +140,11 @@ const requests = [
     const columns = [["Table", tableLink], ["Key", (row) => row.partition_key ?? `token ${row.partition_token}`, "code"], ["Kind", "kind"], ["Per second", "per_second", count]];
     return table(columns, descending(rows, (row) => row.per_second).slice(0, 10), "No partition stands out.");
   }, { note: "Estimated from a sample of the last minute's requests." }),
+  ofAllNodes("Contended partitions", "reports/contended_partitions", (nodes) => {
+    const rows = merge(rowsOf(nodes), { by: ["keyspace_name", "table_name", "partition_key", "partition_token"], sum: ["waits", "abandoned_locks"] });
+    const columns = [["Table", tableLink], ["Key", (row) => row.partition_key ?? `token ${row.partition_token}`, "code"], ["Waits", "waits", count], ["Abandoned locks", "abandoned_locks", count]];
+    return table(columns, descending(rows, (row) => row.waits).slice(0, 10), "No transaction has waited in the last five minutes.");
+  }, { note: "Where transactions wait for each other. A lock is abandoned if its coordinator has not removed it in time." }),
   ofAllNodes("Slow requests", "reports/slow_requests?last=20", (nodes) => {
     const ended = (row) => row.localTime(row.ended_at);
     const columns = [

@@ -63,6 +63,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     for (name, help, counter) in counters {
         page.counter(name, help, value(counter))?;
     }
+    write_attempts(page, node)?;
     page.bounded(
         "paxos_requests",
         "Requests that run or wait for a Paxos round at this coordinator.",
@@ -74,4 +75,32 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         depths.partition_requests,
     )?;
     page.bounded("batch_log_bytes", "Size of this node's batch log.", depths.batch_log_bytes)
+}
+
+/// The transactions on tables with `transactional_mode`.
+fn write_attempts(page: &mut Page<'_>, node: &Node) -> fmt::Result {
+    let (metrics, waiting) = node.attempt_metrics();
+    let labelled =
+        |(outcome, counter): (&'static str, &AtomicU64)| ([("outcome", outcome)], counter.load(Ordering::Relaxed));
+    let outcomes = [
+        ("applied", &metrics.applied),
+        ("not_applied", &metrics.not_applied),
+        ("read_only", &metrics.read_only),
+        ("failed", &metrics.failed),
+        ("unknown", &metrics.unknown),
+    ];
+    page.counters("transactions", "Transactions that this node has coordinated, by outcome.", outcomes.map(labelled))?;
+    page.counters(
+        "transaction_locks_abandoned",
+        "Locks that their coordinator has left behind and this node has removed, by the outcome of the transaction.",
+        [("committed", &metrics.finished), ("aborted", &metrics.aborted)].map(labelled),
+    )?;
+    let (restarts, waits) = (metrics.restarts.load(Ordering::Relaxed), metrics.waits.load(Ordering::Relaxed));
+    page.counter("transaction_restarts", "Transactions that read again, because their rows had changed.", restarts)?;
+    page.counter(
+        "transaction_waits",
+        "Times that a request has waited for a partition of a transactional table.",
+        waits,
+    )?;
+    page.bounded("transaction_waiters", "Requests that wait for such a partition at this coordinator.", waiting)
 }

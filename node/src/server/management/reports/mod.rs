@@ -79,6 +79,9 @@ impl Reports {
             "size_estimates" => with_cluster_state(&|cluster| estimates::size_estimates(&self.survey, cluster)),
             "table_estimates" => with_cluster_state(&|cluster| estimates::table_estimates(&self.survey, cluster)),
             "hot_partitions" => with_cluster_state(&|cluster| requests::hot_partitions(&self.node, cluster)),
+            "contended_partitions" => {
+                with_cluster_state(&|cluster| requests::contended_partitions(&self.node, cluster))
+            }
             "slow_requests" => requests::slow_requests(&self.node),
             "statements" => requests::statements(&self.node),
             "request_history" => self.history.rows(),

@@ -35,6 +35,23 @@ pub(super) fn hot_partitions(node: &Node, cluster: &ClusterState) -> Vec<ReportR
     rows
 }
 
+pub(super) fn contended_partitions(node: &Node, cluster: &ClusterState) -> Vec<ReportRow> {
+    let mut rows = Vec::new();
+    for partition in node.attempt_metrics().0.contended(clock::monotonic_us()) {
+        let Some(table) = cluster.table(partition.table) else { continue };
+        rows.push(vec![
+            ("keyspace_name", table.keyspace.as_str().into()),
+            ("table_name", table.name.as_str().into()),
+            ("rank", (rows.len() as u64 + 1).into()),
+            ("partition_key", partition.key.map(|key| partition_key_text(table, &key)).into()),
+            ("partition_token", token_text(table, partition.token)),
+            ("waits", partition.waits.into()),
+            ("abandoned_locks", partition.abandoned_locks.into()),
+        ]);
+    }
+    rows
+}
+
 fn names(statement: &StatementStats) -> ReportRow {
     vec![
         ("keyspace_name", statement.keyspace.as_str().into()),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use starling_assembly::restore::locked_parts::Locks;
 use starling_assembly::restore::logged_parts::{self, Found, LoggedParts};
 use starling_assembly::restore::{Selection, TableChoice};
 use starling_assembly::stored_stamp;
@@ -87,7 +88,8 @@ impl Backup {
     }
 
     /// Opens the checkpoints that are still intact. Unless `is_verified`, it reads these tables once.
-    pub async fn load(&mut self, tables: Vec<TableId>, is_verified: bool) -> Result<Vec<Store>, String> {
+    pub async fn load(&mut self, mut tables: Vec<TableId>, is_verified: bool) -> Result<Vec<Store>, String> {
+        tables.extend(self.transaction_state(&tables));
         let scanned = Wanted::Tables(if is_verified { Vec::new() } else { tables.clone() });
         let (wanted, mut stores) = (Wanted::Tables(tables), Vec::new());
         let keyspaces = self.metadata.schema.keyspaces.values();
@@ -106,6 +108,42 @@ impl Backup {
             }
         }
         Ok(stores)
+    }
+
+    /// The hidden tables with the locks and the decisions of these tables.
+    fn transaction_state(&self, tables: &[TableId]) -> BTreeSet<TableId> {
+        let named = self.metadata.schema.tables().filter(|table| tables.contains(&table.table.id));
+        named.filter_map(|table| table.transaction_state()).flatten().map(|state| state.id).collect()
+    }
+
+    /// Adds the writes of committed transactions that were not applied yet to the batches. It reads each checkpoint for its locks, and
+    /// then for the decisions of all those locks.
+    pub async fn add_locked_parts(&mut self, ids: &[TableId]) -> Result<(), String> {
+        let tables = Vec::from_iter(
+            self.metadata
+                .schema
+                .tables()
+                .filter(|table| table.is_transactional() && ids.contains(&table.table.id))
+                .cloned(),
+        );
+        let (wanted, mut locks) = (Wanted::Tables(self.transaction_state(ids).into_iter().collect()), Locks::default());
+        for checkpoint in Vec::from_iter(self.intact().filter(|_| !tables.is_empty()).cloned()) {
+            let (tables, mut more) = (tables.clone(), locks.clone());
+            let read =
+                move |store: Store, _| tables.iter().try_for_each(|table| more.add(&store, table)).map(|()| more);
+            match open_and(&self.reader, &checkpoint, &wanted, read).await {
+                Ok(more) => locks = more,
+                Err(failure) => self.skip(checkpoint.number, failure)?,
+            }
+        }
+        for checkpoint in Vec::from_iter(self.intact().filter(|_| !locks.is_empty()).cloned()) {
+            let locks = locks.clone();
+            match open_and(&self.reader, &checkpoint, &wanted, move |store, _| locks.committed_in(&store)).await {
+                Ok(found) => self.batches.entry(checkpoint.number).or_default().extend(found),
+                Err(failure) => self.skip(checkpoint.number, failure)?,
+            }
+        }
+        Ok(())
     }
 
     /// Leaves out a checkpoint that has turned out to be damaged. Fails if the restore cannot go on.

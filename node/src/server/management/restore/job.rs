@@ -157,6 +157,7 @@ impl Job {
             None => Survey::default(),
         };
         let stores = if crew.is_some() && log.is_none() {
+            backup.add_locked_parts(&selection.table_ids()).await?;
             Vec::new()
         } else {
             backup.load(selection.table_ids(), crew.is_some()).await?

@@ -238,7 +238,7 @@ fn finished(metadata: &Metadata, tables: &[TablePair], options: Option<&TableOpt
     let mut schema = metadata.schema.clone();
     for (source, target) in tables {
         if let Some((table, options)) = schema.table_by_id(target.table.id).zip(options) {
-            schema.replace(Table { options: options.clone(), ..Table::clone(table) });
+            schema.replace(table.with_options_of_copy(options));
         }
         if (options.is_some() || source.stream.is_some()) && metadata.can_capture() {
             schema = schema.start_stream(target.table.id, metadata.epoch()).unwrap_or(schema);

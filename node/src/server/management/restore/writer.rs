@@ -157,6 +157,9 @@ impl<'a> Writer<'a> {
         let mut table = recorded.unwrap_or_else(|| TableProgress::new(incarnation));
         self.tracker.count(table.partitions, table.bytes, false);
         let (mut reader, mut walk) = (TableReader::new(checkpoints, source)?, TableWalk::whole(table.position()));
+        if !self.record.is_timed {
+            reader.add_locked_parts(source)?;
+        }
         let mut recorded_at = None::<Instant>;
         let (earlier_bytes, first_token) = (table.bytes, table.position().map_or(Token::MIN, |at| at.token).0 as f64);
         self.tracker.begin_stage("writing", 0);

@@ -222,3 +222,16 @@ fn a_stream_with_expiring_values() {
     }
     .check();
 }
+
+#[test]
+fn transactions() {
+    Case {
+        schema: &["CREATE TABLE sim.t (k int PRIMARY KEY, v int) WITH transactional_mode = 'full'"],
+        change: &[
+            "BEGIN TRANSACTION UPDATE sim.t SET v -= 1 WHERE k = $k; UPDATE sim.t SET v = 1 WHERE k = $new; COMMIT TRANSACTION",
+            "BEGIN TRANSACTION SELECT v FROM sim.t WHERE k IN ($k, $new); COMMIT TRANSACTION",
+        ],
+        ..PLAIN
+    }
+    .check();
+}

@@ -1,6 +1,7 @@
 //! Every planted bug is found within a few seeds, and does no harm without faults: `cargo t --test simulation planted::`.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod bank;
 mod windows;
 
 use starling_planted::{Bug, Scenario};

@@ -9,6 +9,7 @@ mod future_data;
 mod hints;
 mod idle_streams;
 mod limits;
+mod locks;
 mod moving_ranges;
 mod oracles;
 mod paxos;

@@ -1,0 +1,94 @@
+//! A transaction that only reads takes no locks. It reads each partition serially, and then checks that no partition has changed.
+//! All values were then current at the moment between the two passes.
+
+use std::sync::atomic::Ordering;
+
+use starling_message::Ballot;
+use starling_planted::Flaw;
+use starling_query::plan::transaction::Reading;
+use starling_storage::model::TableRef;
+
+use super::{Request, Results, join};
+use crate::coordinator::dispatcher::turn::WorkBatch;
+use crate::coordinator::paxos::Proposer;
+use crate::coordinator::paxos::step::Action;
+
+/// After this many attempts have met changes, the transaction takes locks.
+const CONFLICTS_MAX: u32 = 2;
+
+struct Attempt {
+    request: Request,
+    reading: Reading,
+    /// For each participant, the incarnation and the last write that its first read has found.
+    versions: Vec<Option<(TableRef, Ballot)>>,
+    /// Whether the last pass has begun.
+    is_checked: bool,
+    conflicts: u32,
+}
+
+impl Proposer {
+    pub(super) fn read_twice(&self, request: Request, conflicts: u32, turn: &mut WorkBatch) {
+        if conflicts >= CONFLICTS_MAX {
+            return self.begin_locking(request, turn);
+        }
+        let (reading, count) =
+            (Reading::new(&request.bound, self.read_time_s(&request)), request.bound.participants().len());
+        let is_checked = count <= 1 || Flaw::ReadOnlyReadsOnce.is_planted();
+        self.next_pass(
+            Box::new(Attempt { request, reading, versions: vec![None; count], is_checked, conflicts }),
+            turn,
+        );
+    }
+
+    fn next_pass(&self, mut attempt: Box<Attempt>, turn: &mut WorkBatch) {
+        let all = 0..attempt.versions.len();
+        let mut commands =
+            Vec::from_iter(all.clone().filter_map(|at| Some((at, Some(attempt.reading.next_command(at)?)))));
+        if commands.is_empty() {
+            if attempt.reading.is_outdated_at(self.read_time_s(&attempt.request)) {
+                return self.read_again(*attempt, turn);
+            }
+            if std::mem::replace(&mut attempt.is_checked, true) {
+                let Attempt { request, reading, .. } = *attempt;
+                request.charge(&reading);
+                // After a long pause of this process, the Paxos state of a write may be purged.
+                let effects =
+                    match self.dispatcher.now_ms() < request.deadline_ms + self.context.live.write_timeout_ms.get() {
+                        true => request.bound.evaluate(&reading, 0, 0, 0),
+                        false => Err(request.timeout()),
+                    };
+                return self.answer(request, effects.map(|effects| (true, effects.cells)));
+            }
+            commands.extend(all.map(|at| (at, None)));
+        }
+        let steps = Vec::from_iter(
+            commands.into_iter().map(|(at, command)| (at, attempt.request.step(at, Action::Read(command)))),
+        );
+        let after = join(steps.len(), |this, results, turn| this.on_pass(attempt, results, turn));
+        steps.into_iter().for_each(|(at, step)| self.admit(step(after(at)), turn));
+    }
+
+    fn on_pass(&self, mut attempt: Box<Attempt>, results: Results, turn: &mut WorkBatch) {
+        let mut has_changed = false;
+        for (at, result) in results {
+            let fed = result.and_then(|seen| {
+                let version = (seen.table, seen.last_write);
+                has_changed |= *attempt.versions[at].get_or_insert(version) != version;
+                seen.data.map_or(Ok(()), |data| attempt.reading.feed(at, data))
+            });
+            if let Err(error) = fed {
+                return self.answer(attempt.request, Err(error));
+            }
+        }
+        if has_changed || attempt.versions.iter().flatten().any(|(table, _)| self.is_gone(*table)) {
+            return self.read_again(*attempt, turn);
+        }
+        self.next_pass(attempt, turn);
+    }
+
+    fn read_again(&self, Attempt { request, reading, conflicts, .. }: Attempt, turn: &mut WorkBatch) {
+        request.charge(&reading);
+        self.context.attempts.restarts.fetch_add(1, Ordering::Relaxed);
+        self.read_twice(request, conflicts + 1, turn);
+    }
+}

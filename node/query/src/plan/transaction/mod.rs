@@ -1,0 +1,35 @@
+//! Transactions: BEGIN TRANSACTION, and the plain writes and batches of transactional tables.
+//!
+//! Binding gives a [`BoundTransaction`], which knows its partitions. Each attempt at it runs a [`Reading`] of those partitions, and then
+//! [evaluates](BoundTransaction::evaluate) the conditions, the result and the mutations. The coordinator makes that atomic.
+
+mod bound;
+mod evaluation;
+mod reading;
+mod reference;
+mod statement;
+
+pub(crate) use bound::Write;
+pub use bound::{BoundTransaction, MaskedUse, Participant};
+pub use evaluation::Effects;
+pub use reading::Reading;
+pub(crate) use statement::TransactionPlan;
+
+use starling_cql_lite::protocol::error::CqlError;
+
+use super::errors::invalid;
+
+/// Maximum number of partitions that a transaction reads or writes. They are locked one after the other.
+const PARTITIONS_MAX: usize = 32;
+/// Maximum size of the mutations of a transaction over several partitions, in bytes. They are stored in one decision. The result
+/// of any transaction that writes has the same limit, because it is stored with the request id.
+const BYTES_MAX: usize = 1 << 20;
+
+fn check_size(what: &str, size_bytes: usize, max: usize) -> Result<(), CqlError> {
+    if size_bytes > max {
+        return Err(invalid(format!(
+            "Transaction too large: it {what} {size_bytes} bytes, and at most {max} are allowed. Nothing was written"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,341 @@
+//! Transactions over several partitions: dead coordinators, long outages, and other changes between two steps.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+
+use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_ring::ConsistencyLevel::{One, Serial};
+use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Treatment};
+
+use super::{Cast, cluster, cql, dropping, stop_transactions};
+
+/// Only the write to `sim.b` has the text, so its messages are larger than this.
+const LARGE_BYTES: usize = 2_000;
+
+/// Runs a statement that must succeed.
+fn run(script: &mut Script, node: usize, text: &str) -> Reply {
+    let reply = script.ask(node, cql(text));
+    assert!(reply.is_success(), "{text:.200}: {reply:?}");
+    reply
+}
+
+/// The tables `sim.a` and `sim.b` have one account each, with 100. Both have the replicas A, B and C.
+fn bank(layout: impl FnOnce(Layout) -> Layout, options: &str) -> (Script, Cast) {
+    let (mut script, cast) = cluster(layout);
+    for table in ["a", "b"] {
+        let columns = "k int PRIMARY KEY, n bigint, note text";
+        run(
+            &mut script,
+            0,
+            &format!("CREATE TABLE sim.{table} ({columns}) WITH transactional_mode = 'mixed_reads' {options}"),
+        );
+        run(&mut script, 0, &format!("INSERT INTO sim.{table} (k, n) VALUES (0, 100)"));
+    }
+    (script, cast)
+}
+
+fn transfer_with(note_bytes: usize) -> String {
+    format!(
+        "BEGIN TRANSACTION LET a = (SELECT n FROM sim.a WHERE k = 0); SELECT a.n; UPDATE sim.a SET n -= 1 WHERE k = 0; \
+         UPDATE sim.b SET n += 1, note = '{}' WHERE k = 0; COMMIT TRANSACTION",
+        "x".repeat(note_bytes)
+    )
+}
+
+fn only(reply: Reply, column: &str) -> Option<i64> {
+    let Reply::Rows(rows) = reply else { panic!("{reply:?}") };
+    rows.first()?[column].first().copied()
+}
+
+/// Both balances, by one transaction.
+fn audit(script: &mut Script, node: usize) -> Option<[i64; 2]> {
+    let text = "BEGIN TRANSACTION LET a = (SELECT n FROM sim.a WHERE k = 0); LET b = (SELECT n FROM sim.b WHERE k = 0); \
+                SELECT a.n, b.n; COMMIT TRANSACTION";
+    let reply = Some(script.ask(node, cql(text))).filter(Reply::is_success)?;
+    Some(["a.n", "b.n"].map(|column| only(reply.clone(), column).unwrap_or(0)))
+}
+
+/// Kills a node at its `point`-th chance to die at a message of Paxos.
+fn killing(node: usize, point: usize) -> impl FnMut(&Envelope) -> Treatment {
+    let mut points = 0..;
+    move |message| {
+        let treatments: &[Treatment] = match message.step.is_of_paxos() {
+            true if message.from == node => &[Treatment::KillBeforeSending, Treatment::KillAfterSending],
+            true if message.to == node => &[Treatment::KillReceiver],
+            _ => &[],
+        };
+        treatments.iter().find(|_| points.next() == Some(point)).copied().unwrap_or(Treatment::Deliver)
+    }
+}
+
+/// X commits a transfer, and applies it to `sim.a` only. It then dies, and no message of Paxos arrives any more.
+fn apply_half(script: &mut Script, Cast { x, .. }: Cast, note_bytes: usize) {
+    let mut large_accepts = 0..;
+    script.intercept(move |message| match message.step {
+        // The first three have the decision.
+        Step::Accept if message.size_bytes > LARGE_BYTES && large_accepts.next() >= Some(3) => Treatment::Drop,
+        _ => Treatment::Deliver,
+    });
+    script.begin(x, cql(&transfer_with(note_bytes)));
+    script.run_for(200);
+    script.crash(x);
+    stop_transactions(script);
+    script.run_for(10);
+}
+
+fn plain_balances(script: &mut Script, node: usize) -> [Option<i64>; 2] {
+    ["a", "b"].map(|table| only(script.ask(node, cql(&format!("SELECT n FROM sim.{table} WHERE k = 0")).at(One)), "n"))
+}
+
+#[test]
+fn a_transfer_applies_once_wherever_its_coordinator_dies() {
+    for is_replica in [true, false] {
+        let (mut script, cast) = bank(|layout| layout, "");
+        let coordinator = if is_replica { cast.a } else { cast.x };
+        for point in 0.. {
+            script.intercept(killing(coordinator, point));
+            let ticket = script.begin(coordinator, cql(&transfer_with(0)).with_id(point as u128));
+            script.reply(ticket);
+            script.run_for(100);
+            script.deliver_all();
+            let (is_dead, died_us, balance) = (script.node(coordinator).is_none(), script.now_us(), 100 - point as i64);
+            let found = (0..3).find_map(|_| audit(&mut script, cast.y)).unwrap();
+            assert!(script.now_us() - died_us < 5_000_000, "point {point} has blocked the accounts");
+            assert!(
+                found[0] + found[1] == 200 && (balance - 1..=balance).contains(&found[0]),
+                "point {point}: {found:?}"
+            );
+            let retry = script.retry(cast.y, ticket);
+            assert_eq!(only(script.reply(retry), "a.n"), Some(balance), "point {point}");
+            assert_eq!(audit(&mut script, cast.y), Some([balance - 1, 201 - balance]), "point {point}");
+            if !is_dead {
+                assert!(point >= 30, "only {point} kills");
+                break;
+            }
+            script.start(&[coordinator]);
+        }
+        script.finish();
+    }
+}
+
+#[test]
+fn a_committed_transfer_is_finished_wherever_the_next_node_dies() {
+    let (mut script, cast) = bank(|layout| layout, "");
+    for point in 0.. {
+        apply_half(&mut script, cast, LARGE_BYTES);
+        script.run_for(2_100);
+        let mut kill = killing(cast.y, point);
+        let is_of_sweep =
+            move |message: &Envelope| message.step.is_of_paxos() && message.from != cast.y && message.to != cast.y;
+        script.intercept(move |message| if is_of_sweep(message) { Treatment::Drop } else { kill(message) });
+        script.ask(cast.y, cql("SELECT n FROM sim.b WHERE k = 0").at(Serial));
+        script.deliver_all();
+        let (is_dead, moved) = (script.node(cast.y).is_none(), point as i64 + 1);
+        assert_eq!((0..3).find_map(|_| audit(&mut script, cast.a)), Some([100 - moved, 100 + moved]), "point {point}");
+        if !is_dead {
+            assert!(point >= 20, "only {point} kills");
+            break;
+        }
+        script.start(&[cast.x, cast.y]);
+    }
+    script.finish();
+}
+
+fn is_whole_after_a_long_outage() -> bool {
+    let (mut script, cast) = bank(|layout| Layout { purges: true, ..layout }, "");
+    apply_half(&mut script, cast, LARGE_BYTES);
+    assert_eq!(plain_balances(&mut script, cast.a), [Some(99), Some(100)]);
+    script.start(&[cast.x]);
+    script.run_for(120_000);
+    script.deliver_all();
+    // Nobody uses the accounts, so the sweep has to finish the transfer.
+    script.run_for(10_000);
+    plain_balances(&mut script, cast.a) == [Some(99), Some(101)]
+}
+
+fn is_finished_by_the_first_waiter() -> bool {
+    let (mut script, cast) = bank(|layout| layout, "");
+    apply_half(&mut script, cast, LARGE_BYTES);
+    script.run_for(2_100);
+    script.intercept(dropping(move |message| {
+        message.step.is_of_paxos() && message.from != cast.y && message.to != cast.y
+    }));
+    audit(&mut script, cast.y) == Some([99, 101])
+}
+
+fn is_applied_despite_a_new_view() -> bool {
+    let (mut script, cast) = bank(|layout| layout, "");
+    apply_half(&mut script, cast, 70_000);
+    let view = "SELECT note, k FROM sim.b WHERE note IS NOT NULL AND k IS NOT NULL PRIMARY KEY (note, k)";
+    run(&mut script, cast.y, &format!("CREATE MATERIALIZED VIEW sim.by_note AS {view}"));
+    script.deliver_all();
+    script.run_for(10_000);
+    audit(&mut script, cast.y) == Some([99, 101])
+}
+
+/// All clocks pass the deadline while the coordinator waits for its first answers, and its own timer does not.
+fn refuses_to_commit_late() -> bool {
+    let (mut script, cast) = bank(|layout| layout, "");
+    script.intercept(move |message| {
+        if message.to == cast.x && message.step.is_of_paxos() { Treatment::Hold } else { Treatment::Deliver }
+    });
+    let ticket = script.begin(cast.x, cql(&transfer_with(0)));
+    script.run_for(50);
+    (0..5).for_each(|node| script.set_clock(node, 2_100_000));
+    script.deliver_all();
+    script.release();
+    let is_refused =
+        matches!(script.reply(ticket), Reply::Error(CqlError::WriteTimeout { write_type: WriteType::Cas, .. }));
+    is_refused && audit(&mut script, cast.y) == Some([100, 100])
+}
+
+/// The transfer has to exceed a timestamp from the future in `sim.a`. The next write to `sim.b` does not read what it replaces.
+fn keeps_the_next_write() -> bool {
+    let (mut script, cast) = cluster(|layout| Layout { purges: true, ..layout });
+    run(&mut script, 0, "CREATE TABLE sim.a (k int PRIMARY KEY, n bigint)");
+    run(&mut script, 0, "CREATE TABLE sim.b (k int PRIMARY KEY, n bigint, note text) WITH transactional_mode = 'full'");
+    run(&mut script, 0, "INSERT INTO sim.b (k, n) VALUES (0, 100)");
+    let due_us = script.now_us() + 90_000_000;
+    run(&mut script, 0, &format!("INSERT INTO sim.a (k, n) VALUES (0, 100) USING TIMESTAMP {due_us}"));
+    run(&mut script, 0, "ALTER TABLE sim.a WITH transactional_mode = 'full'");
+    assert!(
+        matches!(script.ask(0, cql(&transfer_with(0))), Reply::Error(CqlError::Invalid(_))),
+        "the table is not ready"
+    );
+    script.run_until("the timestamp is near", |script| script.now_us() > due_us - 800_000);
+    run(&mut script, cast.x, &transfer_with(0));
+    run(&mut script, cast.y, "UPDATE sim.b SET n = 7 WHERE k = 0");
+    audit(&mut script, cast.y) == Some([99, 7])
+}
+
+macro_rules! with_planted_bugs {
+    ($($name:ident: $holds:ident, $flaw:ident;)*) => {$(
+        #[test]
+        fn $name() {
+            assert!($holds());
+            if starling_planted::CAN_BE_PLANTED {
+                #[cfg(feature = "planted")]
+                starling_planted::Flaw::plant(Some(starling_planted::Flaw::$flaw));
+                assert!(!$holds(), "the scenario does not find the planted bug");
+            }
+        }
+    )*};
+}
+
+with_planted_bugs! {
+    a_decision_outlasts_its_locks: is_whole_after_a_long_outage, DecisionOutlivedByLock;
+    a_waiter_does_not_block_the_unlock: is_finished_by_the_first_waiter, WaiterKeepsQueue;
+    a_committed_write_is_never_refused: is_applied_despite_a_new_view, ApplyChecksViewKeys;
+    a_coordinator_does_not_commit_after_its_deadline: refuses_to_commit_late, CommitAfterDeadline;
+    the_next_write_is_later_than_a_transaction: keeps_the_next_write, ApplyBelowStamp;
+}
+
+#[test]
+fn a_decision_survives_truncate_and_drop() {
+    for statement in ["TRUNCATE sim.a", "DROP TABLE sim.a"] {
+        let (mut script, cast) = bank(|layout| layout, "");
+        apply_half(&mut script, cast, LARGE_BYTES);
+        script.start(&[cast.x]);
+        run(&mut script, cast.y, statement);
+        script.deliver_all();
+        assert_eq!(
+            only(script.ask(cast.y, cql("SELECT n FROM sim.b WHERE k = 0").at(Serial)), "n"),
+            Some(101),
+            "{statement}"
+        );
+        script.finish();
+    }
+}
+
+#[test]
+fn a_stream_waits_for_a_committed_write_and_has_it_once() {
+    let (mut script, cast) = bank(|layout| layout, "AND cdc = {'shards': 1}");
+    let before_us = script.now_us();
+    apply_half(&mut script, cast, LARGE_BYTES);
+    script.start(&[cast.x]);
+    // The publishers use Paxos too, but their messages are small.
+    script.intercept(dropping(|message| message.step == Step::Accept && message.size_bytes > LARGE_BYTES));
+    script.run_for(30_000);
+    let mark_us = |script: &mut Script| {
+        1_000
+            * only(
+                run(script, cast.y, "SELECT DISTINCT complete_until FROM sim.b_changes WHERE shard = 0"),
+                "complete_until",
+            )
+            .unwrap_or(0)
+    };
+    assert!(mark_us(&mut script) <= before_us + 200_000);
+    script.deliver_all();
+    script.run_for(30_000);
+    assert!(mark_us(&mut script) > before_us + 30_000_000);
+    let Reply::Rows(rows) = run(&mut script, cast.y, "SELECT n FROM sim.b_changes WHERE shard = 0") else {
+        panic!("rows")
+    };
+    assert_eq!(Vec::from_iter(rows.iter().flat_map(|row| row["n"].clone())), [100, 101]);
+}
+
+#[test]
+fn a_transaction_past_a_limit_sends_nothing() {
+    let (mut script, cast) = bank(|layout| layout, "");
+    script.run_for(500);
+    script.intercept(|message| {
+        assert!(!message.step.is_of_paxos(), "{message:?}");
+        Treatment::Deliver
+    });
+    let keys = Vec::from_iter((0..33).map(|key| key.to_string())).join(", ");
+    let many = format!("BEGIN TRANSACTION UPDATE sim.a SET n = 1 WHERE k IN ({keys}); COMMIT TRANSACTION");
+    let large = format!("UPDATE sim.a SET note = '{}' WHERE k IN (1, 2)", "x".repeat(600_000));
+    for text in [many, large] {
+        let reply = script.ask(cast.x, cql(&text));
+        assert!(matches!(&reply, Reply::Error(CqlError::Invalid(cause)) if cause.contains("too large")), "{reply:?}");
+    }
+}
+
+#[test]
+fn contending_clients_take_turns() {
+    let (mut script, _) = bank(|layout| layout, "");
+    let mut clients = Vec::from_iter((0..20).map(|client| (script.begin(client % 5, cql(&transfer_with(0))), 0)));
+    for _ in 0..10_000 {
+        script.run_for(1);
+        for (client, (ticket, done)) in clients.iter_mut().enumerate() {
+            let Some(reply) = script.poll(*ticket) else { continue };
+            assert!(reply.is_success(), "{reply:?}");
+            (*ticket, *done) = (script.begin(client % 5, cql(&transfer_with(0))), *done + 1);
+        }
+    }
+    let counts = Vec::from_iter(clients.iter().map(|(_, done)| *done));
+    println!("{counts:?}");
+    assert!(counts.iter().all(|done| 2 * done * counts.len() >= counts.iter().sum()), "{counts:?}");
+}
+
+/// docs/TRANSACTIONS.md has these figures.
+#[test]
+fn the_cost_of_a_transfer() {
+    let mut script = Script::new(Layout::of(3));
+    for table in ["a", "b"] {
+        run(
+            &mut script,
+            0,
+            &format!(
+                "CREATE TABLE sim.{table} (k int PRIMARY KEY, n bigint, note text) WITH transactional_mode = 'full'"
+            ),
+        );
+        run(&mut script, 0, &format!("INSERT INTO sim.{table} (k, n) VALUES (0, 100)"));
+    }
+    script.run_for(2_000);
+    let synced = |script: &Script| -> u64 {
+        (0..3)
+            .map(|node| script.node(node).unwrap().transaction_metrics().partition_commits.load(Ordering::Relaxed))
+            .sum()
+    };
+    let (messages, before) = (Rc::new(Cell::new(0)), synced(&script));
+    let counted = messages.clone();
+    script.intercept(move |message| {
+        counted.set(counted.get() + u64::from(message.step.is_of_transaction()));
+        Treatment::Deliver
+    });
+    run(&mut script, 0, &transfer_with(0));
+    script.run_for(500);
+    assert_eq!((messages.get(), synced(&script) - before), (30, 25));
+}
