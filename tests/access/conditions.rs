@@ -71,3 +71,45 @@ async fn conditions_need_select_and_show_masked_values() {
         check(&clerk, guess, of_guess).await;
     }
 }
+
+#[tokio::test]
+async fn transactions_need_permissions_and_obey_masks() {
+    let mut cluster = Cluster::new("transaction-masks");
+    let host = cluster.add_prepared(node_with_logins(&cluster)).address.to_string();
+    let superuser = log_in(&host, "cassandra", PASSWORD).await;
+    for statement in [
+        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE app.people (id int PRIMARY KEY, note text, name text MASKED WITH mask_inner(1, 1)) WITH transactional_mode = 'full'",
+        "INSERT INTO app.people (id, name) VALUES (1, 'Alice')",
+        "CREATE ROLE clerk WITH PASSWORD = 'of the clerk' AND LOGIN = true",
+    ] {
+        run(&superuser, statement).await;
+    }
+    let clerk = log_in(&host, "clerk", "of the clerk").await;
+    let (show, test, copy) = (
+        "SELECT a.name;",
+        "SELECT a.id; IF a.name = 'Bob' THEN DELETE FROM app.people WHERE id = 2; END IF",
+        "SELECT a.id; UPDATE app.people SET note = a.name WHERE id = 2;",
+    );
+    for (granted, rest, expected) in [
+        ("ALTER", show, "no SELECT permission"),
+        ("SELECT", show, "'A***e'"),
+        ("SELECT", "SELECT name FROM app.people WHERE id = 1;", "'A***e'"),
+        ("SELECT", test, "no MODIFY permission"),
+        ("MODIFY", test, "SELECT_MASKED"),
+        ("SELECT_MASKED", test, "1"),
+        ("SELECT_MASKED", copy, "needs the UNMASK permission"),
+        ("UNMASK", copy, "1"),
+        ("UNMASK", show, "'Alice'"),
+    ] {
+        run(&superuser, &format!("GRANT {granted} ON app.people TO clerk")).await;
+        let statement =
+            format!("BEGIN TRANSACTION LET a = (SELECT * FROM app.people WHERE id = 1); {rest} COMMIT TRANSACTION");
+        let shown = match clerk.query(&statement, &[], &QueryOptions::default()).await {
+            Ok(result) => result.rows()[0].values()[0].to_literal(),
+            Err(DriverError::Server(CqlError::Unauthorized(message))) => message,
+            Err(error) => panic!("{statement}: {error}"),
+        };
+        assert!(shown.contains(expected), "{statement}: {shown}");
+    }
+}

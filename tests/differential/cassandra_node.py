@@ -43,7 +43,7 @@ def running(jars: Path, address: str, **more_settings: object) -> Iterator[None]
     with tempfile.TemporaryDirectory(prefix="starling-cassandra-") as name:
         directory = Path(name)
         # JSON is YAML.
-        settings = _settings(address) | (SINCE_5 if any(jars.glob("cassandra-all-5.*")) else {}) | more_settings
+        settings = _settings(address) | ({} if any(jars.glob("cassandra-all-4.*")) else SINCE_5) | more_settings
         (directory / "cassandra.yaml").write_text(json.dumps(settings))
         (directory / "logback.xml").write_text(LOG_CONFIGURATION)
         (directory / "hosts").write_text(f"{address} localhost {socket.gethostname()}\n")

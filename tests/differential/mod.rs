@@ -57,6 +57,21 @@ fn generated_statements_get_the_answers_of_cassandra() {
     }
 }
 
+#[test]
+fn generated_transactions_get_the_answers_of_cassandra_6() {
+    let name = "differential-transactions";
+    let (Some(python), Some(jars)) =
+        (installed(name, "TEST_CLIENTS_PYTHON"), installed_for_soak(name, "TEST_CASSANDRA_6"))
+    else {
+        return;
+    };
+    let cluster = node_with_logins(name);
+    let mut command = python_in_directory(&python);
+    command.args(["transactions.py", "--starling", &cluster.address(0).to_string()]);
+    command.args(["--cassandra", &cluster.address(1).to_string(), "--start-cassandra"]).arg(Path::new(&jars));
+    assert!(command.status().unwrap().success(), "the answers differ; the report is above");
+}
+
 /// Runs `round_trip.py` between two new nodes, or from Cassandra if its jars are given.
 fn make_round_trips(name: &str, schemas: u32, jars: Option<&OsStr>) {
     let Some(python) = installed(name, "TEST_GENERATOR_PYTHON") else { return };

@@ -42,7 +42,7 @@ impl Recipe {
         let statement = self.session.prepare(cql).await.unwrap();
         let value = |name: &str| values.iter().find(|(given, _)| *given == name).expect(name).1.clone();
         let values: Vec<Value> = statement.variables().iter().map(|marker| value(&marker.name)).collect();
-        let level = if cql.contains("SELECT") { Serial } else { Quorum };
+        let level = if cql.contains("\nSELECT") { Serial } else { Quorum };
         let options = QueryOptions::default().consistency(level).timeout_ms(HANG_GUARD.as_millis() as u64);
         self.session.execute(&statement, &values, &options).await.unwrap()
     }
@@ -81,6 +81,51 @@ async fn a_user_name_is_given_to_one_user() {
     assert!(!recipe.applies("Give up", &as_user(Uuid::nil())).await);
     assert!(recipe.applies("Give up", &as_user(owner)).await);
     recipe.race("Claim", &name).await;
+}
+
+#[tokio::test]
+async fn transfers_never_overdraw_an_account() {
+    let (_cluster, recipe) = Recipe::start("A transfer").await;
+    let order = |payer: &str, payee: &str, amount: i64| {
+        [("payer", Value::from(payer)), ("payee", payee.into()), ("amount", amount.into())]
+    };
+    assert!(recipe.applies("Open", &order("ada", "", 100)).await && recipe.applies("Open", &order("bob", "", 0)).await);
+    let to_nobody = recipe.run("Transfer", &order("ada", "eve", 30)).await;
+    assert_eq!(to_nobody.first().unwrap().get::<Option<i64>>("payee.balance").unwrap(), None);
+    let mut contenders = JoinSet::new();
+    for _ in 0..CONTENDERS {
+        let (recipe, values) = (recipe.clone(), order("ada", "bob", 30));
+        contenders
+            .spawn(async move { recipe.run("Transfer", &values).await.first().unwrap().get("payer.balance").unwrap() });
+    }
+    let mut seen: Vec<i64> = contenders.join_all().await;
+    seen.sort_unstable();
+    assert_eq!(seen, [10, 10, 10, 10, 10, 40, 70, 100]);
+    let balances = recipe.run("Read", &order("ada", "bob", 0)).await;
+    assert_eq!(Vec::from_iter(balances.rows().iter().map(|row| row.get::<i64>("balance").unwrap())), [10, 90]);
+}
+
+#[tokio::test]
+async fn an_address_is_given_to_one_user() {
+    let (_cluster, recipe) = Recipe::start("A user with a unique address").await;
+    let mut contenders = JoinSet::new();
+    for me in (1..=CONTENDERS).map(Uuid::from_u128) {
+        let (recipe, values) = (recipe.clone(), [("email", "ada@example.org".into()), ("me", me.into())]);
+        contenders.spawn(async move {
+            recipe
+                .run("Create", &values)
+                .await
+                .first()
+                .unwrap()
+                .get::<Option<Uuid>>("taken.user_id")
+                .unwrap()
+                .unwrap_or(me)
+        });
+    }
+    let owners = BTreeSet::from_iter(contenders.join_all().await);
+    let options = QueryOptions::default().consistency(Quorum);
+    let users = recipe.session.query("SELECT id FROM app.users", &[], &options).await.unwrap();
+    assert_eq!((users.rows().len(), found(&[users], "id")), (1, owners));
 }
 
 fn lease(me: Uuid, token: i64, seconds: i32) -> [(&'static str, Value); 6] {

@@ -59,6 +59,7 @@ pub(super) struct Wired {
     pub cluster: Cluster,
     doors: Vec<Door>,
     pub relay: Relay,
+    spaces: Vec<Arc<Space>>,
 }
 
 impl Wired {
@@ -67,18 +68,26 @@ impl Wired {
     }
 
     pub fn with_nodes(name: &str, count: usize, draw: &mut Draw) -> Wired {
-        let mut cluster = Cluster::new(name);
-        let spaces: Vec<Arc<Space>> = (0..count).map(|_| Arc::new(Space::make())).collect();
+        Wired::with_room(name, count, count, draw)
+    }
+
+    /// Starts `count` nodes, and has links for `room` nodes.
+    pub fn with_room(name: &str, count: usize, room: usize, draw: &mut Draw) -> Wired {
+        let cluster = Cluster::new(name);
+        let spaces: Vec<Arc<Space>> = (0..room).map(|_| Arc::new(Space::make())).collect();
         let nodes: Vec<(Ipv4Addr, &Space)> =
             spaces.iter().enumerate().map(|(index, space)| (cluster.address(index), &**space)).collect();
         let relay = Relay::between(&nodes, draw);
         let doors = nodes.iter().zip(&spaces).map(|((address, _), space)| Door::of(*address, space.clone())).collect();
-        for space in &spaces {
-            let mut node = cluster.prepare(&[]);
-            node.set_launcher(&space.launcher().each_ref().map(String::as_str));
-            cluster.add_prepared(node);
-        }
-        Wired { cluster, doors, relay }
+        let mut wired = Wired { cluster, doors, relay, spaces };
+        (0..count).for_each(|_| wired.add_node());
+        wired
+    }
+
+    pub fn add_node(&mut self) {
+        let mut node = self.cluster.prepare(&[]);
+        node.set_launcher(&self.spaces[self.cluster.nodes().len()].launcher().each_ref().map(String::as_str));
+        self.cluster.add_prepared(node);
     }
 
     /// Makes all ways from and to a node like this.

@@ -25,6 +25,7 @@ mod one_bad_node;
 mod power_cut;
 mod relay;
 mod rows;
+mod serializable;
 mod slow_disk;
 mod struck;
 mod wipe;

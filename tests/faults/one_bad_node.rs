@@ -22,17 +22,18 @@ use crate::log::client::Client;
 const NODES: usize = 5;
 const BAD: usize = 4;
 const DETECTION: Duration = Duration::from_secs(10);
-const SCHEMA: [&str; 7] = [
+const SCHEMA: [&str; 8] = [
     "CREATE KEYSPACE IF NOT EXISTS ks WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}",
     "CREATE TABLE IF NOT EXISTS ks.t (k int PRIMARY KEY, j int, v int)",
     "CREATE INDEX IF NOT EXISTS ON ks.t (j)",
     "CREATE MATERIALIZED VIEW IF NOT EXISTS ks.by_j AS SELECT * FROM ks.t WHERE j IS NOT NULL AND k IS NOT NULL PRIMARY KEY (j, k)",
     "CREATE TABLE IF NOT EXISTS ks.events (k int PRIMARY KEY, v int) WITH cdc = {'enabled': true, 'shards': 2}",
     "CREATE TABLE IF NOT EXISTS ks.counts (k int PRIMARY KEY, n counter)",
+    "CREATE TABLE IF NOT EXISTS ks.accounts (k int PRIMARY KEY, n int) WITH transactional_mode = 'full'",
     "DELETE FROM ks.t WHERE k = 0 IF EXISTS",
 ];
 
-fn requests(k: usize) -> [(String, ConsistencyLevel); 10] {
+fn requests(k: usize) -> [(String, ConsistencyLevel); 11] {
     [
         (format!("UPDATE ks.t SET j = -{k} WHERE k = {k}"), Quorum),
         (format!("SELECT v FROM ks.t WHERE k = {k}"), Quorum),
@@ -46,6 +47,10 @@ fn requests(k: usize) -> [(String, ConsistencyLevel); 10] {
             format!(
                 "BEGIN BATCH UPDATE ks.t SET v = 2 WHERE k = {k}; UPDATE ks.events SET v = 2 WHERE k = -{k}; APPLY BATCH"
             ),
+            Quorum,
+        ),
+        (
+            format!("BEGIN TRANSACTION UPDATE ks.accounts SET n += 1 WHERE k IN ({k}, -1 - {k}); COMMIT TRANSACTION"),
             Quorum,
         ),
         (format!("SELECT v FROM ks.events WHERE k = -{k}"), Quorum),

@@ -8,6 +8,7 @@ mod copy_proposal;
 mod copy_resume;
 mod scripts;
 mod terminal;
+mod transactions;
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Conditional writes, counters, request ids and logged batches on real nodes that are killed and that join.
+//! Transactions, conditional writes, counters, request ids and logged batches on real nodes that are killed and that join.
 //!
 //! With STARLING_FULL_TESTS set, the long forms run.
 
@@ -8,6 +8,7 @@ mod large_reads;
 mod request_ids;
 mod seats;
 mod stored_state;
+mod transfers;
 mod wrong_clocks;
 
 use std::net::Ipv4Addr;

@@ -1,5 +1,6 @@
 //! Checks a bound transaction against masks and rate limits, and passes it to the coordinator.
 
+use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_query::plan::transaction::{BoundTransaction, MaskedUse};
 
@@ -57,7 +58,7 @@ impl QueryProcessor {
                 .for_each(|one| hot.add(call.began_us, (one.table.table.id, one.token, &one.key), one.is_written));
         }
         if call.account.is_some() || !cluster.partition_limits().is_empty() {
-            let each = |visit: &mut dyn FnMut(&_, &[u8], bool)| {
+            let each = |visit: &mut dyn FnMut(&Table, &[u8], bool)| {
                 participants.iter().for_each(|one| visit(&one.table, &one.key, !one.is_written))
             };
             self.admit_partitions(cluster, call, each, || work::of_transaction(cluster, &bound))?;

@@ -18,7 +18,7 @@ use crate::world::{Phase, World};
 
 const CLIENTS: usize = 3;
 const KEYS_PER_CLIENT: u64 = 4;
-const KINDS: [Kind; 14] = [
+const KINDS: [Kind; 15] = [
     Kind::Read,
     Kind::Read,
     Kind::Write,
@@ -33,6 +33,7 @@ const KINDS: [Kind; 14] = [
     Kind::SerialRead,
     Kind::Count,
     Kind::CountWithId,
+    Kind::Transaction,
 ];
 
 /// A request in flight.
@@ -78,6 +79,9 @@ fn request(probe: &Probe, value: i64) -> ClientRequest {
             parameters.consistency = serial;
             format!("SELECT w FROM sim.probes WHERE k = {k}")
         }
+        Kind::Transaction => {
+            format!("BEGIN TRANSACTION {}; {}; COMMIT TRANSACTION", set("probe_payers", "v"), set("probe_payees", "v"))
+        }
         Kind::Count | Kind::CountWithId => format!("UPDATE sim.probe_counts SET n = n + 1 WHERE k = {k}"),
     };
     parameters.timestamp_us = (probe.kind == Kind::WriteWithDriverTimestamp).then_some(value);
@@ -97,6 +101,8 @@ impl Workload for Probes {
             "CREATE INDEX IF NOT EXISTS ON sim.probe_items (j)",
             "CREATE TABLE sim.probe_counts (k int PRIMARY KEY, n counter)",
             "CREATE TABLE sim.probe_events (k int PRIMARY KEY, v bigint) WITH cdc = {'enabled': true, 'shards': 1}",
+            "CREATE TABLE sim.probe_payers (k int PRIMARY KEY, v bigint) WITH transactional_mode = 'full'",
+            "CREATE TABLE sim.probe_payees (k int PRIMARY KEY, v bigint) WITH transactional_mode = 'full'",
             "DELETE FROM sim.probes WHERE k = -1 IF EXISTS",
             "CREATE MATERIALIZED VIEW IF NOT EXISTS sim.probe_view AS SELECT * FROM sim.probe_items \
              WHERE j IS NOT NULL AND k IS NOT NULL PRIMARY KEY (j, k)",
@@ -131,10 +137,12 @@ impl Workload for Probes {
             return world.idle(client);
         }
         let (value, random) = (world.next_timestamp(), &mut world.random);
+        let (kind, own) = (random.pick(&KINDS), client as u64 * KEYS_PER_CLIENT + random.below(KEYS_PER_CLIENT));
         let probe = Probe {
-            kind: random.pick(&KINDS),
+            kind,
             level: random.pick(&[One, LocalOne, LocalQuorum, LocalQuorum, Quorum, Quorum, Quorum]),
-            key: (client as u64 * KEYS_PER_CLIENT + random.below(KEYS_PER_CLIENT)) as i32,
+            // The lock that a bad coordinator has left on an earlier key is an exception of the table.
+            key: if kind == Kind::Transaction { value as i32 } else { own as i32 },
             coordinator: random.pick(&nodes),
             began_us,
         };

@@ -24,6 +24,7 @@ pub(super) enum Kind {
     SerialRead,
     Count,
     CountWithId,
+    Transaction,
 }
 
 /// A request.
@@ -47,7 +48,7 @@ impl Probe {
         let quorum = if self.is_local() { ConsistencyLevel::LocalQuorum } else { ConsistencyLevel::Quorum };
         let further = match self.kind {
             Kind::ConditionalWrite | Kind::SerialRead => quorum,
-            Kind::CountWithId => ConsistencyLevel::Quorum,
+            Kind::CountWithId | Kind::Transaction => ConsistencyLevel::Quorum,
             Kind::Read | Kind::Scan | Kind::IndexQuery | Kind::ViewQuery | Kind::Count => self.level,
             _ if world.health.had_wrong_clock() => quorum,
             _ => self.level,

@@ -52,6 +52,10 @@ fn encoded_in(version: FormatVersion) -> Vec<String> {
     samples::entries(version).iter().for_each(|(name, entry)| all.record(name, entry));
     all.record("acceptance", &samples::acceptance(version));
     samples::messages(version).iter().for_each(|(name, message)| all.message(name, message));
+    if version.number() >= 8 {
+        transactions::notes().iter().for_each(|note| all.record("note", note));
+        all.record("stored result", &transactions::stored_result());
+    }
     all.lines
 }
 

@@ -1,6 +1,7 @@
 //! Samples of the messages and records of Paxos, counters and the batch log.
 
 use bytes::Bytes;
+use starling_message::attempt::{Commit, Lock, Note, Part, StoredResult};
 use starling_message::{
     Accepted, BatchLogRequest, LoggedBatch, PartitionAnswer, PartitionRequest, PartitionStep, PaxosState, Payload,
     Prepare, Promise, Proposal, ReplicaAnswer, ReplicaRequest,
@@ -54,4 +55,15 @@ pub fn answers() -> Vec<ReplicaAnswer> {
         PartitionAnswer::Counted(payload("totals")),
     ];
     answers.map(|answer| ReplicaAnswer::Partition(Box::new(answer))).into()
+}
+
+pub fn notes() -> [Note; 3] {
+    let lock = Lock { attempt: u128::MAX / 3, token: Token(-5), began: BALLOT, deadline: BALLOT + 2_000_000 };
+    let part = Part { table: (1_024, 2), key: payload("key"), mutations: vec![payload("a mutation")] };
+    [Note::Locked(lock), Note::Committed(Commit { stamp: BALLOT, parts: vec![part] }), Note::Aborted]
+}
+
+pub fn stored_result() -> StoredResult {
+    let (cells, mutations) = (vec![Some(payload("a cell")), None], vec![payload("a mutation")]);
+    StoredResult { shape: 77, is_applied: true, cells, mutations }
 }
