@@ -2,7 +2,7 @@
 # What a transfer between two accounts costs.
 #   1. Three nodes: its CPU time without contention, and the fairness between 32 clients on eight accounts.
 #   2. One node: its CPU time. With ADDRESS and PID, also that of a Cassandra 6 that already runs on this machine, after a warm-up.
-#      Its keyspace starling_bench is filled, and dropped at the end.
+#      Its keyspace starling_bench is filled, and stays: Cassandra 6 drops no keyspace with transactional tables.
 # Usage: [ROUNDS=3] [DURATION=30] [KEYS=20000] benches/requests/transfers.sh STARLING [ADDRESS PID]
 set -euo pipefail
 starling=${1:?usage: benches/requests/transfers.sh STARLING [ADDRESS PID]}
@@ -55,4 +55,3 @@ for round in $(seq "${ROUNDS:-3}"); do
         measure "Cassandra, round $round" 2
     fi
 done
-if [ -n "$other_address" ]; then run fill --skip-load --warmup 0 --operations 1 --drop-keyspace; fi

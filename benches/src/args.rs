@@ -149,7 +149,7 @@ pub enum Workload {
     Conditional,
     /// Conditional updates, all on one partition. Each request in flight stands for one client.
     ConditionalContended,
-    /// Transactions that move an amount between two of `--keys` accounts. Each request in flight stands for one client.
+    /// Transactions that move an amount between two accounts. Each request in flight stands for one client.
     Transfers,
     /// Increments of counters.
     Counter,

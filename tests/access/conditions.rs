@@ -79,7 +79,7 @@ async fn transactions_need_permissions_and_obey_masks() {
     let superuser = log_in(&host, "cassandra", PASSWORD).await;
     for statement in [
         "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.people (id int PRIMARY KEY, note text, name text MASKED WITH mask_inner(1, 1)) WITH transactional_mode = 'full'",
+        "CREATE TABLE app.people (id int PRIMARY KEY, note text, name text MASKED WITH mask_inner(1, 1) CHECK LENGTH() < 9) WITH transactional_mode = 'full'",
         "INSERT INTO app.people (id, name) VALUES (1, 'Alice')",
         "CREATE ROLE clerk WITH PASSWORD = 'of the clerk' AND LOGIN = true",
     ] {
@@ -97,6 +97,7 @@ async fn transactions_need_permissions_and_obey_masks() {
         ("SELECT", "SELECT name FROM app.people WHERE id = 1;", "'A***e'"),
         ("SELECT", test, "no MODIFY permission"),
         ("MODIFY", test, "SELECT_MASKED"),
+        ("MODIFY", "SELECT a.id; UPDATE app.people SET name += 'a' WHERE id = 1;", "SELECT_MASKED"),
         ("SELECT_MASKED", test, "1"),
         ("SELECT_MASKED", copy, "needs the UNMASK permission"),
         ("UNMASK", copy, "1"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import collections
 import contextlib
+import itertools
 import random
 import re
 import struct
@@ -54,6 +55,17 @@ MISTAKES = [
 ]
 
 
+def has_unnoticed_conflict(first: str, second: str) -> bool:
+    """Whether two writes may set one column of a row in a way that Cassandra does not refuse."""
+
+    def cells(write: str) -> set[tuple[str, str, str]]:
+        (table,) = re.findall(r"(?:INTO|UPDATE|FROM) (\w)", write)
+        (key,) = re.findall(r"(?:k = |VALUES \()(\d)", write)
+        return {(table, key, name) for name in re.findall(r"(?<![.'\w])[a-z]+", write) if name in COLUMNS[table]}
+
+    return bool(cells(first) & cells(second) and re.search(r"[+-]=|r\d\.", first + second))
+
+
 class Generator:
     """Makes one transaction."""
 
@@ -62,13 +74,13 @@ class Generator:
         # The references that the LETs allow, with their types.
         self.references: list[tuple[str, str]] = []
         self.names: list[str] = []
-        # The columns that a statement has added to. Cassandra lets only the last addition count.
-        self.added: set[str] = set()
 
     def transaction(self) -> Statement:
         draw = self.draw
         parts = [self.let(f"r{number}") for number in range(draw.randrange(4))]
         writes = [self.write() for _ in range(draw.choice([0, 1, 1, 2, 2, 3, 4]))]
+        if any(has_unnoticed_conflict(*pair) for pair in itertools.combinations(writes, 2)):
+            del writes[1:]
         if draw.random() < 0.6 or not writes:
             parts.append(self.select())
         if writes and self.names and draw.random() < 0.6:
@@ -132,10 +144,9 @@ class Generator:
         sides = [reference, self.literal(kind)]
         return f" {operator} ".join(sides if self.draw.random() < 0.8 else reversed(sides))
 
-    def assignment(self, table: str, column: str) -> str:
+    def assignment(self, table: str, column: str, is_alone: bool) -> str:
         kind, choice = COLUMNS[table][column], self.draw.random()
-        if choice < 0.35 and kind not in ("address", "frozen") and table + column not in self.added:
-            self.added.add(table + column)
+        if choice < 0.35 and kind not in ("address", "frozen") and (column != "st" or is_alone):
             operator = "+=" if kind in ("text", "map") else self.draw.choice(["+=", "-="])
             return f"{column} {operator} {self.value(kind)}"
         if choice < 0.6 and kind in PARTS:
@@ -152,7 +163,8 @@ class Generator:
             return f"INSERT INTO {table} ({', '.join([*key, *columns])}) VALUES ({', '.join(values)});"
         where = self.key("t" if columns == ["st"] else table)
         if choice < 0.85:
-            return f"UPDATE {table} SET {', '.join(self.assignment(table, one) for one in columns)} WHERE {where};"
+            assignments = (self.assignment(table, column, len(columns) == 1) for column in columns)
+            return f"UPDATE {table} SET {', '.join(assignments)} WHERE {where};"
         if choice < 0.9:
             return f"DELETE {', '.join(columns)} FROM {table} WHERE {where};"
         wheres = [self.key(table), self.key("t"), self.key("t") + " AND c > 0" * (table == "w")]

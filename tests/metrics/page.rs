@@ -12,6 +12,7 @@ pub const BOUNDED: &[&str] = &[
     "batch_log_bytes",
     "partition_lock_requests",
     "paxos_requests",
+    "transaction_waiters",
     "admin_calls_waiting",
     "audit_events_waiting",
     "changes_waiting",

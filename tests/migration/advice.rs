@@ -62,3 +62,20 @@ fn a_migration_runs_once_the_refused_objects_are_created_by_hand() {
             .is_ok_and(|found| found.rows().len() == 1)
     });
 }
+
+#[test]
+fn a_transactional_table_gets_its_mode_after_the_copy() {
+    let source = node_with_logins("migration-mode-source");
+    let migration =
+        Migration::between(source.address(0), Client::connect(source.address(0), SUPERUSER), "migration-mode");
+    for client in [&migration.source, &migration.target] {
+        client.run("CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+        client.run("CREATE TABLE shop.t (k int PRIMARY KEY, v int) WITH transactional_mode = 'full'");
+    }
+    migration.source.run("INSERT INTO shop.t (k, v) VALUES (1, 2)");
+    assert!(migration.run(&[], 2).contains("Create it without that option"));
+    migration.target.run("DROP TABLE shop.t");
+    assert!(migration.run(&[], 0).contains("set it with ALTER TABLE after the last copy"));
+    migration.target.run("ALTER TABLE shop.t WITH transactional_mode = 'full'");
+    assert_eq!(migration.target.lines("SELECT v FROM shop.t WHERE k = 1"), ["2"]);
+}

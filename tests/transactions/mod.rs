@@ -4,6 +4,7 @@
 
 mod batches;
 mod counters;
+mod language;
 mod large_reads;
 mod request_ids;
 mod seats;

@@ -114,8 +114,10 @@ async fn restores_have_each_transfer_whole() {
     let made = clients.finish().await;
     admin_ok(address, &["restore", "whole", "ks", "--into", "first"]);
     admin_ok(address, &["restore", "tables", "ks", "--into", "second"]);
-    let timed = ["restore", "whole", "ks", "--into", "third", "--until", &until];
-    wait_until("the streams have reached the time", || admin(address, &timed).status.success());
+    for table in ["ks.payers", "ks.payees"] {
+        let timed = ["restore", "whole", table, "--into", "third", "--until", &until];
+        wait_until("the stream has reached the time", || admin(address, &timed).status.success());
+    }
     let restored = ["first", "second", "third"].map(|keyspace| transferred(address, keyspace));
     assert!(
         [0, restored[0], restored[1], restored[2], made].is_sorted_by(|one, next| one < next),

@@ -74,6 +74,9 @@ impl Parser<'_> {
         self.expect(TokenKind::Eq)?;
         self.expect(TokenKind::LeftParen)?;
         let select = self.select()?;
+        if select.relations.is_empty() || !select.order_by.is_empty() || !select.group_by.is_empty() {
+            return Err(self.error("the SELECT of a LET needs WHERE, and has no ORDER BY or GROUP BY"));
+        }
         self.expect(TokenKind::RightParen)?;
         Ok((name, select))
     }

@@ -35,7 +35,13 @@ fn semicolons_within_something_do_not() {
 
 #[test]
 fn what_is_not_complete_is_the_rest() {
-    for text in ["SELECT 'a;", "SELECT /* ;", "BEGIN BATCH DELETE FROM t WHERE k = 1;", "BEGIN TRANSACTION SELECT a.b;", "SELECT a"] {
+    for text in [
+        "SELECT 'a;",
+        "SELECT /* ;",
+        "BEGIN BATCH DELETE FROM t WHERE k = 1;",
+        "BEGIN TRANSACTION SELECT a.b;",
+        "SELECT a",
+    ] {
         let expected = (vec!["USE ks"], Some(text));
         assert_eq!(split(&format!("USE ks; {text}")), expected);
     }

@@ -170,7 +170,7 @@ impl Schema {
             self.replace(marked);
             format!(
                 "Transactions can use {}.{} once repair has brought its earlier writes to all replicas. That usually takes \
-                 a minute, and needs all nodes",
+                 two minutes, and needs all nodes",
                 table.keyspace, table.name
             )
         };

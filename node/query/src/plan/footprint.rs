@@ -96,6 +96,16 @@ impl Footprint {
         plan: &Modification,
         environment: &Environment<'_>,
     ) -> Result<(), CqlError> {
+        self.add_write(plan, environment, false)
+    }
+
+    /// The references of a transaction are still null. A value that is invalid with those nulls is left out.
+    pub(super) fn add_write(
+        &mut self,
+        plan: &Modification,
+        environment: &Environment<'_>,
+        has_references: bool,
+    ) -> Result<(), CqlError> {
         self.add_keys(&plan.info, &plan.layout, &plan.restrictions, environment);
         self.add_attributes(&plan.attributes, environment)?;
         for assignments in
@@ -103,7 +113,8 @@ impl Footprint {
         {
             let mut column = WrittenColumn::default();
             for assignment in assignments {
-                column.add(&assignment.change, &plan.info.column(assignment.column).cql_type, environment)?;
+                let added = column.add(&assignment.change, &plan.info.column(assignment.column).cql_type, environment);
+                added.or_else(|error| if has_references { Ok(()) } else { Err(error) })?;
             }
             self.value_bytes = self.value_bytes.max(column.value_bytes);
             self.collection_items = self.collection_items.max(column.items);

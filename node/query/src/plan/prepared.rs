@@ -327,7 +327,10 @@ impl Prepared {
             }),
             Plan::Transaction(plan) => {
                 plan.reads().try_for_each(|read| check(Permission::Select, &read.info.table))?;
-                plan.modifications.iter().try_for_each(|part| check(Permission::Modify, &part.info.table))
+                plan.modifications.iter().try_for_each(|part| {
+                    check(Permission::Modify, &part.info.table)?;
+                    part.checked_sums().try_for_each(|_| check(Permission::Select, &part.info.table))
+                })
             }
             Plan::Truncate(table, _) => check(Permission::Modify, table),
             Plan::Use(_) | Plan::Other(_) | Plan::ServiceLevel(_) => Ok(()),
@@ -382,8 +385,9 @@ impl Prepared {
             Plan::Batch(batch) => footprint.add_attributes(&batch.attributes, &environment)?,
             Plan::Transaction(plan) => {
                 plan.reads().try_for_each(|select| footprint.add_select(select, &environment, None))?;
-                let mut known = plan.modifications.iter().zip(&plan.has_references).filter(|(_, has)| !**has);
-                return known.try_for_each(|(part, _)| footprint.add_modification(part, &environment));
+                let mut parts = plan.modifications.iter().zip(&plan.has_references);
+                return parts
+                    .try_for_each(|(part, has_references)| footprint.add_write(part, &environment, *has_references));
             }
             _ => {}
         }

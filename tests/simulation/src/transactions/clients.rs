@@ -223,9 +223,12 @@ impl World {
         let is_calm = self.shape.is_calm && self.transactions.profile.has_load;
         let problem = match reply {
             Reply::Error(Invalid(message)) if !flight.was_upgraded && message.contains("Upgrade all") => return None,
-            // Only scripts write timestamps from the future.
+            // Only scripts write timestamps from the future, and send transactions that are too large or too early.
             Reply::Error(Invalid(message))
-                if !self.transactions.profile.has_load && message.contains("in the future") =>
+                if !self.transactions.profile.has_load
+                    && ["in the future", "Transaction too large", "Transactions cannot use"]
+                        .iter()
+                        .any(|cause| message.contains(cause)) =>
             {
                 return None;
             }

@@ -350,6 +350,11 @@ impl Modification {
         assignments.filter(|own| matches!(own.change, Change::Increase(..))).map(|own| own.column)
     }
 
+    /// The increased columns that have constraints. A refusal of their sum tells about the stored value, as a condition does.
+    pub fn checked_sums(&self) -> impl Iterator<Item = &starling_catalog::schema::Column> {
+        self.increased_columns().map(|column| self.info.column(column)).filter(|column| !column.constraints.is_empty())
+    }
+
     /// Whether the statement depends on the contents of lists in regular columns.
     pub fn reads_lists_of_rows(&self) -> bool {
         self.regular.iter().any(|assignment| assignment.reads_list(&self.info))

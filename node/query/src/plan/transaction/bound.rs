@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
+use starling_cql_lite::types::CqlType;
 use starling_ring::Token;
 use starling_storage::model::{ReadTarget, TableId};
 
@@ -13,6 +14,7 @@ use super::PARTITIONS_MAX;
 use super::statement::TransactionPlan;
 use crate::plan::errors::invalid;
 use crate::plan::explain::counted;
+use crate::plan::expressions::term::Term;
 use crate::plan::modification::assignment::Change;
 use crate::plan::modification::statement::Modification;
 use crate::plan::restrictions::restriction::PartitionRestriction;
@@ -83,7 +85,8 @@ pub struct BoundTransaction {
     pub(super) writes: Vec<Write>,
     pub(super) now_us: i64,
     pub(super) entropy: u128,
-    home: usize,
+    /// `None` if all keys come from now() or uuid().
+    home: Option<usize>,
 }
 
 type Participants = BTreeMap<(TableId, Token, Bytes), Participant>;
@@ -152,16 +155,16 @@ impl BoundTransaction {
         }
         let (participants, now_us, entropy) = (all.into_values().collect(), context.now_us, context.entropy);
         let mut bound =
-            BoundTransaction { plan, values, participants, reads: Vec::new(), writes, now_us, entropy, home: 0 };
+            BoundTransaction { plan, values, participants, reads: Vec::new(), writes, now_us, entropy, home: None };
         for read in operations {
             let key = read.operation.only_key().unwrap_or_default();
             let participant = bound.place_of(read.operation.table().table.id, key)?;
             bound.reads.push(Read { participant, ..read });
         }
         let of_read = bound.reads.first().map(|read| read.participant);
-        bound.home = home.map(|(table, key)| bound.place_of(table, &key)).transpose()?.or(of_read).unwrap_or(0);
+        bound.home = home.map(|(table, key)| bound.place_of(table, &key)).transpose()?.or(of_read);
         if !bound.plan.modifications.is_empty() {
-            check_written_once(&bound.writes)?;
+            check_written_once(&bound.writes, &bound.values)?;
         }
         bound.rehearse(context)?;
         Ok(bound)
@@ -179,7 +182,25 @@ impl BoundTransaction {
 
     /// The index of the participant that stores the request id.
     pub fn home(&self) -> usize {
-        self.home
+        self.home.unwrap_or(0)
+    }
+
+    /// If a retry would have none of this attempt's partitions, adds a partition that stores only the request id.
+    pub fn make_home_for(&mut self, request_id: u128) {
+        let (None, Some(first)) = (self.home, self.participants.first()) else { return };
+        let key = Bytes::copy_from_slice(&request_id.to_be_bytes());
+        let home = Participant {
+            table: first.table.clone(),
+            token: Token::from_key(&key),
+            key,
+            is_written: false,
+            rows: None,
+        };
+        let order = |one: &Participant| (one.table.table.id, one.token, one.key.clone());
+        // No read has to be renumbered, because a read would have been the home.
+        let place = self.participants.partition_point(|one| order(one) < order(&home));
+        self.participants.insert(place, home);
+        self.home = Some(place);
     }
 
     pub fn is_read_only(&self) -> bool {
@@ -206,6 +227,14 @@ impl BoundTransaction {
     /// The first error of `sees_all`.
     pub fn mask(&mut self, mut sees_all: impl FnMut(MaskedUse<'_>) -> Result<bool, CqlError>) -> Result<(), CqlError> {
         let (plan, mut copies) = (&*self.plan, Vec::new());
+        for part in &plan.modifications {
+            let tested = Vec::from_iter(
+                part.checked_sums().filter(|column| column.mask.is_some()).map(|column| column.name.clone()),
+            );
+            if !tested.is_empty() {
+                sees_all(MaskedUse { table: &part.info.table, tested, is_copied: false })?;
+            }
+        }
         for read in
             self.reads.iter_mut().filter(|read| read.operation.table().columns.iter().any(|one| one.mask.is_some()))
         {
@@ -295,24 +324,28 @@ fn bind_reads(
     Ok(reads)
 }
 
-/// Refuses two statements that write the same column of a row, unless both add or remove. All writes have the same timestamp, so
-/// the greater value would win, and not the later one.
-fn check_written_once(writes: &[Write]) -> Result<(), CqlError> {
+/// Refuses two statements that write the same column of a row, unless their order does not matter. All writes have the same timestamp,
+/// so the greater value would win, and not the later one.
+fn check_written_once(writes: &[Write], values: &[BoundValue]) -> Result<(), CqlError> {
     let mut written = BTreeMap::new();
     for (place, Write { modification, keys, rows, .. }) in writes.iter().enumerate().filter(|_| writes.len() > 1) {
         let statics = modification.statics.iter().map(|assignment| (None, assignment));
         let regular =
             rows.iter().flat_map(|row| modification.regular.iter().map(move |assignment| (Some(row), assignment)));
         for (row, assignment) in statics.chain(regular) {
-            let adds = matches!(
-                assignment.change,
-                Change::Add(_) | Change::Prepend(_) | Change::Remove(_) | Change::Increase(..)
-            );
+            let is_map = matches!(modification.info.column(assignment.column).cql_type, CqlType::Map(..));
+            // Whether it adds, if it may be repeated.
+            let adds = match assignment.change {
+                Change::Set(Term::Marker(slot, _)) if matches!(values.get(slot), Some(BoundValue::Unset)) => continue,
+                Change::Add(_) | Change::Prepend(_) | Change::Increase(..) if !is_map => Some(true),
+                Change::Remove(_) => Some(false),
+                _ => None,
+            };
             for key in keys {
                 let cell = (modification.info.table.table.id, key, row, assignment.column);
-                let (first, all_add) = written.entry(cell).or_insert((place, true));
-                *all_add &= adds;
-                if *first != place && !*all_add {
+                let (first, all_add) = written.entry(cell).or_insert((place, adds));
+                *all_add = adds.filter(|_| adds == *all_add);
+                if *first != place && all_add.is_none() {
                     return Err(invalid("Transaction contains multiple updates to the same key and fields"));
                 }
             }

@@ -1,5 +1,6 @@
 //! Computes the result and the mutations of a transaction from the rows that it has read.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -41,12 +42,13 @@ impl BoundTransaction {
     pub fn evaluate(&self, reading: &Reading, stamp: Stamp, now_s: i64, clock_s: i64) -> Result<Effects, CqlError> {
         let (plan, entropy, missing) = (&*self.plan, Entropy::new(self.entropy.rotate_left(64)), Page::default());
         let environment = Environment::new(&self.values, self.now_us, 0, &entropy);
+        let searched_bytes = Cell::new(0);
         let resolve = |index: usize, is_shown: bool| {
             let reference = &plan.references[index];
             // The masked copy of a read comes last.
             let mut reads = self.reads.iter().zip(&reading.pages).filter(|(read, _)| read.row == Some(reference.row));
             let page = if is_shown { reads.next_back() } else { reads.next() };
-            reference.resolve(&plan.rows, page.map_or(&missing, |(_, page)| page), &environment)
+            reference.resolve(&plan.rows, page.map_or(&missing, |(_, page)| page), &environment, &searched_bytes)
         };
         let mut cells = plan.selected.iter().map(|index| resolve(*index, true)).collect::<Result<Vec<_>, _>>()?;
         let pages = self.reads.iter().zip(&reading.pages).filter(|(read, _)| read.row.is_none());
@@ -76,7 +78,7 @@ impl BoundTransaction {
         let entropy = Entropy::new(self.entropy);
         let environment = context.environment(&self.values, &entropy);
         for reference in &self.plan.references {
-            reference.resolve(&self.plan.rows, &Page::default(), &environment)?;
+            reference.resolve(&self.plan.rows, &Page::default(), &environment, &Cell::new(0))?;
         }
         for test in &self.plan.tests {
             test.holds(&self.plan.references[test.reference].value.cql_type, None, &environment)?;
@@ -136,9 +138,8 @@ impl BoundTransaction {
                 if let ([row], [(clustering, _)]) = (&rows[..], mutation.partition.rows.as_mut_slice()) {
                     clustering.clone_from(row);
                 }
-                let deletes_rows =
-                    modification.action == Action::Delete && (rows.is_empty() || !table.has_clustering());
-                if deletes_rows && !self.plan.modifications.is_empty() {
+                // As in Cassandra, the other writes of a transaction outlast its deletions of rows.
+                if modification.action == Action::Delete && !self.plan.modifications.is_empty() {
                     backdate_deletions(&mut mutation.partition);
                 }
                 sums.entry(place).or_default().take_from(modification, &mut mutation, &mut lists)?;

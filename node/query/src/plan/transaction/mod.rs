@@ -24,6 +24,9 @@ const PARTITIONS_MAX: usize = 32;
 /// Maximum size of the mutations of a transaction over several partitions, in bytes. They are stored in one decision. The result
 /// of any transaction that writes has the same limit, because it is stored with the request id.
 const BYTES_MAX: usize = 1 << 20;
+/// A row is processed again for each LET that names it, and a collection for each reference to an element. This is the maximum for
+/// each of the two sums, in bytes.
+const PROCESSED_BYTES_MAX: usize = 32 << 20;
 
 fn check_size(what: &str, size_bytes: usize, max: usize) -> Result<(), CqlError> {
     if size_bytes > max {

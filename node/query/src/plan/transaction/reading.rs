@@ -8,7 +8,7 @@ use starling_storage::model::{CellContent, Partition, ReadCommand, ReadResult, R
 use starling_storage::packed::PackedRead;
 
 use super::bound::{BoundTransaction, Participant};
-use super::check_size;
+use super::{PROCESSED_BYTES_MAX, check_size};
 use crate::plan::errors::invalid;
 use crate::plan::selection::page::Page;
 use crate::plan::selection::progress::ReadProgress;
@@ -30,6 +30,8 @@ pub struct Reading {
     running: Vec<Option<Box<ReadProgress>>>,
     pub(super) pages: Vec<Page>,
     size_bytes: usize,
+    /// The size of the rows that the reads have taken from `by_key`.
+    selected_bytes: usize,
 }
 
 impl Reading {
@@ -46,6 +48,7 @@ impl Reading {
             running: transaction.reads.iter().map(begin).collect(),
             pages: vec![Page::default(); transaction.reads.len()],
             size_bytes: 0,
+            selected_bytes: 0,
         }
     }
 
@@ -101,13 +104,14 @@ impl Reading {
         }
         let reads = transaction.reads.iter().enumerate();
         for (index, read) in reads.filter(|(_, read)| read.participant == participant && read.is_by_key) {
-            let (slices, mut partitions) = (&read.operation.slices, result.partitions.clone());
-            let is_selected =
-                |row: &Bytes| slices.is_empty() || slices.binary_search_by(|slice| slice.start.cmp(row)).is_ok();
-            partitions.iter_mut().for_each(|partition| partition.rows.retain(|(row, _)| is_selected(row)));
+            let partitions =
+                result.partitions.iter().map(|partition| with_rows(partition, &read.operation.slices)).collect();
+            let selected = PackedRead::from(ReadResult { partitions, ..ReadResult::default() });
+            self.selected_bytes += selected.size_bytes();
+            check_size("selects rows of", self.selected_bytes, PROCESSED_BYTES_MAX)?;
             // A read repeats its command once if it finds a row that has only dropped columns.
             while self.running[index].is_some() {
-                self.advance(index, ReadResult { partitions: partitions.clone(), ..ReadResult::default() })?;
+                self.advance(index, selected.result.clone())?;
             }
         }
         self.by_key[participant] = Some(result.partitions);
@@ -148,5 +152,17 @@ impl Reading {
             of_cells.chain(row.marker.map(|marker| marker.expiry)).flatten()
         });
         expiries.any(|expiry| self.now_s < expiry.expires_at_s && expiry.expires_at_s <= now_s)
+    }
+}
+
+/// A copy of a partition with only these single rows, or with all rows if there are no slices.
+fn with_rows(partition: &Partition, slices: &[Slice]) -> Partition {
+    let is_selected = |row: &Bytes| slices.is_empty() || slices.binary_search_by(|slice| slice.start.cmp(row)).is_ok();
+    Partition {
+        rows: partition.rows.iter().filter(|(row, _)| is_selected(row)).cloned().collect(),
+        static_row: partition.static_row.clone(),
+        deletion: partition.deletion,
+        range_tombstones: partition.range_tombstones.clone(),
+        ..Partition::empty(partition.token, partition.key.clone())
     }
 }

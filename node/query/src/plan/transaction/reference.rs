@@ -1,5 +1,7 @@
 //! References to the rows that LET has named, and the conditions on them.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use starling_cql_lite::ast::{ConditionPart, Operator, transaction as ast};
 use starling_cql_lite::collection::all_elements;
@@ -8,6 +10,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
 use super::statement::NamedRow;
+use super::{PROCESSED_BYTES_MAX, check_size};
 use crate::plan::errors::invalid;
 use crate::plan::expressions::composite::element_receiver;
 use crate::plan::expressions::term::{Term, Terms};
@@ -79,12 +82,13 @@ impl Reference {
         Ok(Reference { row, column: Some(column), part, value, title })
     }
 
-    /// The value in the result of the LET, which has all columns of the table.
+    /// The value in the result of the LET, which has all columns of the table. `searched_bytes` sums up the collections.
     pub fn resolve(
         &self,
         rows: &[NamedRow],
         page: &Page,
         environment: &Environment<'_>,
+        searched_bytes: &Cell<usize>,
     ) -> Result<Option<Bytes>, CqlError> {
         let key = match &self.part {
             ComparedPart::Element(key) => match key.evaluate(environment)? {
@@ -101,7 +105,11 @@ impl Reference {
         match self.part {
             ComparedPart::Whole => Ok(Some(whole.clone())),
             ComparedPart::Field(position) => field(whole, position),
-            ComparedPart::Element(_) => element(&info.column(column).cql_type, whole, &key),
+            ComparedPart::Element(_) => {
+                searched_bytes.set(searched_bytes.get() + whole.len());
+                check_size("looks up elements in collections of", searched_bytes.get(), PROCESSED_BYTES_MAX)?;
+                element(&info.column(column).cql_type, whole, &key)
+            }
         }
     }
 }

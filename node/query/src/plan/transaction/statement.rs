@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use starling_catalog::schema::{Schema, Table};
 use starling_cql_lite::ast::transaction::Transaction;
-use starling_cql_lite::ast::{BatchStatement, BatchStatementKind, Identifier, Position, Select, Selection};
+use starling_cql_lite::ast::{
+    AliasedSelector, BatchStatement, BatchStatementKind, Identifier, Position, Select, Selection, SelectorKind,
+};
 use starling_cql_lite::protocol::error::CqlError;
 
 use super::reference::{Reference, Test};
@@ -183,10 +185,12 @@ fn named_row(
     select: &Select,
 ) -> Result<NamedRow, CqlError> {
     let clause = SelectClause::prepare(&mut Terms { info: &info, variables }, &select.selection)?;
-    let is_aliased =
-        matches!(&select.selection, Selection::Selectors(all) if all.iter().any(|one| one.alias.is_some()));
-    if select.json || select.distinct || is_aliased || !clause.aggregates.is_empty() {
-        let cause = "LET selects plain columns, without JSON, DISTINCT, AS or aggregation functions";
+    let is_column = |one: &AliasedSelector| one.alias.is_none() && matches!(one.selector.kind, SelectorKind::Column(_));
+    if select.json
+        || select.distinct
+        || matches!(&select.selection, Selection::Selectors(all) if !all.iter().all(is_column))
+    {
+        let cause = "LET selects plain columns, without JSON, DISTINCT, AS, functions or operators";
         return Err(refusal(cause, "LET", name.position));
     }
     let plan = prepare_select(&info, variables, &Select { selection: Selection::All, ..select.clone() })?;

@@ -17,7 +17,7 @@ use starling_storage::model::Partition;
 use starling_storage::walk::TableWalk;
 
 use super::Workload;
-use crate::clients::{self, ClientOperation};
+use crate::clients::ClientOperation;
 use crate::features::Feature;
 use crate::random::Random;
 use crate::shape::Shape;
@@ -51,6 +51,8 @@ pub(super) struct Bank {
     requests: i64,
     /// The balances of `sim.accounts` in the last audit, once the history is checked.
     balances: Option<BTreeSet<(i64, i64)>>,
+    /// The balances in the view's pages so far, and where the next page begins.
+    viewed: (Vec<(i64, i64)>, Option<bytes::Bytes>),
     is_done: bool,
 }
 
@@ -147,12 +149,10 @@ impl Workload for Bank {
             return world.idle(client);
         };
         if self.balances.is_some() {
-            return world.send_statement(
-                client,
-                node,
-                ClientOperation::Plain,
-                clients::plain("SELECT k, n FROM sim.by_balance"),
-            );
+            let parameters =
+                Parameters { paging_state: self.viewed.1.clone(), ..Parameters::new(Quorum, BoundValues::NONE) };
+            let request = ClientRequest::Query { text: "SELECT k, n FROM sim.by_balance".into(), parameters };
+            return world.send_statement(client, node, ClientOperation::Plain, request);
         }
         let mut unfinished = self.calls.remove(&client);
         self.history.extend(unfinished.take_if(|_| is_final).and_then(|call| call.entry));
@@ -167,12 +167,17 @@ impl Workload for Bank {
             Some(ClientResponse::Void) => Some(Vec::new()),
             _ => None,
         };
-        if let Some((balances, cells)) = self.balances.as_ref().zip(cells.as_ref()) {
-            let viewed: BTreeSet<(i64, i64)> = cells.chunks(2).filter_map(|row| row[0].zip(row[1])).collect();
-            if viewed != *balances {
+        if let Some(ClientResponse::Rows { page, .. }) = response.map(ClientResponse::without_warnings)
+            && let Some(balances) = &self.balances
+        {
+            let (viewed, next) = &mut self.viewed;
+            viewed.extend(page.cells.chunks(2).filter_map(|row| number(&row[0]).zip(number(&row[1]))));
+            viewed.sort_unstable();
+            next.clone_from(&page.paging_state);
+            self.is_done = next.is_none();
+            if self.is_done && !viewed.iter().eq(balances) {
                 world.violation(format!("the accounts have the balances {balances:?}, and their view has {viewed:?}"));
             }
-            self.is_done = true;
         }
         let Some(mut call) = self.calls.remove(&client) else { return };
         let is_refused =

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_ring::ConsistencyLevel::{One, Serial};
+use starling_ring::ConsistencyLevel::Serial;
 use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Treatment};
 
 use super::{Cast, cluster, cql, dropping, stop_transactions};
@@ -84,10 +84,6 @@ fn apply_half(script: &mut Script, Cast { x, .. }: Cast, note_bytes: usize) {
     script.run_for(10);
 }
 
-fn plain_balances(script: &mut Script, node: usize) -> [Option<i64>; 2] {
-    ["a", "b"].map(|table| only(script.ask(node, cql(&format!("SELECT n FROM sim.{table} WHERE k = 0")).at(One)), "n"))
-}
-
 #[test]
 fn a_transfer_applies_once_wherever_its_coordinator_dies() {
     for is_replica in [true, false] {
@@ -142,16 +138,21 @@ fn a_committed_transfer_is_finished_wherever_the_next_node_dies() {
     script.finish();
 }
 
+/// With one replica, the decision's node has no lock. So no attempt to finish the transfer renews the decision's Paxos state.
 fn is_whole_after_a_long_outage() -> bool {
-    let (mut script, cast) = bank(|layout| Layout { purges: true, ..layout }, "");
-    apply_half(&mut script, cast, LARGE_BYTES);
-    assert_eq!(plain_balances(&mut script, cast.a), [Some(99), Some(100)]);
-    script.start(&[cast.x]);
+    let mut script = Script::new(Layout { replicas: 1, purges: true, ..Layout::of(3) });
+    run(&mut script, 0, "CREATE TABLE sim.a (k int PRIMARY KEY, n bigint, note text) WITH transactional_mode = 'full'");
+    let [near, far] = [0, 1].map(|node| (0..).find(|key| script.replicas(*key, 0) == [node]).unwrap());
+    script.intercept(dropping(|message| message.step == Step::Accept && message.size_bytes > LARGE_BYTES));
+    let note = "x".repeat(LARGE_BYTES);
+    script.begin(0, cql(&format!("UPDATE sim.a SET n = 1, note = '{note}' WHERE k IN ({near}, {far})")));
+    script.run_for(200);
+    stop_transactions(&mut script);
     script.run_for(120_000);
     script.deliver_all();
-    // Nobody uses the accounts, so the sweep has to finish the transfer.
+    // Nobody uses the rows, so the sweep has to finish the write. A scan is a plain read.
     script.run_for(10_000);
-    plain_balances(&mut script, cast.a) == [Some(99), Some(101)]
+    matches!(script.ask(0, cql("SELECT n FROM sim.a")), Reply::Rows(rows) if rows.len() == 2)
 }
 
 fn is_finished_by_the_first_waiter() -> bool {
@@ -183,6 +184,8 @@ fn refuses_to_commit_late() -> bool {
     let ticket = script.begin(cast.x, cql(&transfer_with(0)));
     script.run_for(50);
     (0..5).for_each(|node| script.set_clock(node, 2_100_000));
+    // The nodes ask each other for the time.
+    script.run_for(1_000);
     script.deliver_all();
     script.release();
     let is_refused =
@@ -229,6 +232,25 @@ with_planted_bugs! {
     a_committed_write_is_never_refused: is_applied_despite_a_new_view, ApplyChecksViewKeys;
     a_coordinator_does_not_commit_after_its_deadline: refuses_to_commit_late, CommitAfterDeadline;
     the_next_write_is_later_than_a_transaction: keeps_the_next_write, ApplyBelowStamp;
+}
+
+#[test]
+fn decisions_and_locks_are_purged() {
+    let (mut script, cast) = bank(|layout| Layout { purges: true, ..layout }, "");
+    run(&mut script, cast.x, &transfer_with(0));
+    script.run_for(90_000);
+    assert!(!script.has_companion_data());
+}
+
+/// Without a reason, the next repair would come after ten minutes.
+#[test]
+fn an_altered_table_is_soon_open_for_transactions() {
+    let (mut script, cast) = bank(|layout| layout, "");
+    run(&mut script, 0, "CREATE TABLE sim.c (k int PRIMARY KEY, n bigint)");
+    script.run_for(90_000);
+    run(&mut script, 0, "ALTER TABLE sim.c WITH transactional_mode = 'full'");
+    script.run_for(140_000);
+    run(&mut script, cast.x, "BEGIN TRANSACTION UPDATE sim.c SET n = 1 WHERE k IN (1, 2); COMMIT TRANSACTION");
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl Proposer {
         &self,
         cluster: &ClusterState,
         mut call: ClientCall,
-        bound: BoundTransaction,
+        mut bound: BoundTransaction,
         parameters: &Parameters,
         turn: &mut WorkBatch,
     ) {
@@ -113,6 +113,7 @@ impl Proposer {
         call.count_arrival(&self.context, locality);
         let deadline_ms = call.began_us / 1_000 + call.write_timeout_ms(&self.context);
         let request_id = parameters.request_id.filter(|_| !is_read_only);
+        request_id.into_iter().for_each(|id| bound.make_home_for(id));
         let request = Request { call, bound: bound.into(), level, request_id, now_s: parameters.now_s, deadline_ms };
         match (is_read_only, request.bound.is_single_round()) {
             (true, _) => self.read_twice(request, 0, turn),

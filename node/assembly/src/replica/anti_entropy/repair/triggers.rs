@@ -52,7 +52,7 @@ pub(crate) struct RepairTriggers {
 
 impl RepairTriggers {
     /// Asks all initiators to repair soon the tables whose replicas answered a read differently, or all tables if a
-    /// hint was dropped. A replica that is down is repaired when it is up again.
+    /// hint was dropped. So are the tables that wait for transactions. A replica that is down is repaired when it is up again.
     pub fn schedule_suspect_tables(&mut self, tick: &Tick) {
         let Tick { cluster, context, shared, began_us: now_us, .. } = *tick;
         let repairs = &shared.repairs;
@@ -63,6 +63,8 @@ impl RepairTriggers {
         if std::mem::replace(&mut self.hints_dropped, dropped) != dropped {
             tables.extend(cluster.stored_tables().map(|table| table.table));
         }
+        let migrating = cluster.primary_tables().filter(|table| table.migrating_since_epoch().is_some());
+        tables.extend(migrating.flat_map(|table| table.stored_family()));
         // A table that was announced recently stays in the set for a later call.
         let pause_us = context.live.with(|settings| settings.anti_entropy_interval.ms) * 1_000 / SOON_DIVISOR;
         let is_recent = |table: &TableRef| self.notified_us.get(table).is_some_and(|at_us| now_us < at_us + pause_us);
