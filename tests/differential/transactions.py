@@ -1,4 +1,4 @@
-"""Runs generated transactions on Starling and on Apache Cassandra 6, and compares results, error codes and the rows afterwards."""
+"""Runs generated transactions on Starling and on Apache Cassandra 6, and compares their results, errors and writes."""
 
 from __future__ import annotations
 
@@ -172,7 +172,7 @@ class Generator:
 
 
 def compared(answer: Answer) -> object:
-    """What has to be equal. The manual says that the tables of a result's columns, and the key for routing, can differ."""
+    """What has to be equal. The tables of a result's columns, and the key for routing, can differ."""
     announced = [(each.variables, [one[1:] for one in each.columns]) for each in answer.prepared if not answer.is_error]
     return answer.outcome, answer.rows, [column[1:] for column in answer.columns], announced
 
