@@ -1,4 +1,4 @@
-//! What a request does when it meets the lock of a transaction: it waits, and after the lock's deadline it ends that attempt.
+//! A request that meets a transaction's lock waits. After the lock's deadline, the request finishes or aborts that transaction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -25,7 +25,7 @@ use crate::shared::traces::TraceKey;
 /// For how many seconds an abort is kept beyond the lock's deadline. A coordinator that was frozen for longer has passed its deadline.
 const ABORT_KEPT_S: i64 = 600;
 
-/// What a step does to its partition.
+/// The operation that a step performs on its partition.
 pub(super) enum Action {
     /// A serial read. Without a command, it only finds the last write.
     Read(Option<ReadCommand>),
@@ -39,7 +39,7 @@ pub(super) enum Action {
     Whole { bound: Arc<BoundTransaction>, request_id: Option<u128>, now_s: Option<i64> },
 }
 
-/// What the last round of a step has found.
+/// The partition's state, as the last round of a step has read it.
 pub(super) struct Seen {
     /// The incarnation that the round has used.
     pub table: TableRef,
@@ -52,7 +52,7 @@ pub(super) struct Seen {
     pub stored: Option<Bytes>,
     /// See [`Setting::covers_level`].
     pub covers_level: bool,
-    /// What a whole transaction has done. `None` if one command could not read all that it needs.
+    /// The result of a transaction that ran in one round. `None` if its reads need more than one command.
     pub effects: Option<Effects>,
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct TransactionPlan {
     pub(super) rows: Vec<NamedRow>,
     pub(super) select: Option<Arc<SelectPlan>>,
     pub(super) references: Vec<Reference>,
-    /// The indices of the references that are the result, and of those that writes use.
+    /// Indices into `references`: `selected` for the columns of the result, and `copied` for the values of writes.
     pub(super) selected: Vec<usize>,
     pub(super) copied: Vec<usize>,
     pub(super) tests: Vec<Test>,

@@ -274,7 +274,7 @@ impl World {
         })
     }
 
-    /// What is wrong with the total on the replicas, once they have converged and have no locks.
+    /// A message if the balances on the replicas do not add up to 0. The replicas must have converged, and have no locks.
     pub(crate) fn stored_bank_problem(&self) -> Option<String> {
         let (metadata, mut sum) = (self.newest_metadata()?, 0);
         for table in TABLES.into_iter().filter_map(|name| metadata.schema.table("sim", name)) {
