@@ -405,6 +405,7 @@ impl Running {
     pub async fn stop(self) {
         if self.has_left() {
             self.world.operations.wait_until_leaving_is_reported().await;
+            self.native.wait_for_drivers_to_leave().await;
         }
         // Whoever saw it ready finds the same cluster when it is started again.
         self.native.wait_for_cluster_creation().await;

@@ -7,12 +7,16 @@
 //!
 //! A client that has asked for the close notice needs no quiet moment: the notice refuses all its unanswered requests.
 //!
+//! A node that leaves the cluster has a way without delay for [some drivers](leaves_removed_nodes). It refuses their requests at once,
+//! and keeps their connections open until they learn that it has left, and close the connections themselves.
+//!
 //! Drivers differ in which refusal they retry for a request that is not idempotent; see [`LastRequests`].
 
 use std::collections::HashSet;
 use std::future::ready;
 use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -43,6 +47,9 @@ const LAST_READS_MAX: usize = 16;
 const LINGER: Duration = Duration::from_secs(1);
 /// Time limit for closing a group of connections: more than `DELAY_MAX` and `LINGER` together.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time that drivers get to learn that the node has left. The Java driver collects events for a second.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The stream id of the close notice.
 const CLOSE_NOTICE_STREAM: i16 = -1;
@@ -79,6 +86,25 @@ impl LastRequests {
             name if name.contains("gocql") => LastRequests::Execute,
             _ => LastRequests::Refuse,
         }
+    }
+}
+
+/// Whether a driver with this DRIVER_NAME and DRIVER_VERSION waits for the responses on its connections to a removed node, and
+/// then closes them. Other drivers, such as version 3 of the Java driver, fail the requests in flight.
+pub(super) fn leaves_removed_nodes(name: &str, version: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    name == "scylladb rust driver"
+        || name.contains("node.js")
+        || name.contains("java driver") && version.starts_with("4.")
+}
+
+/// Counts the connections that stay open while the node leaves. Each of them holds a clone.
+#[derive(Clone, Default)]
+pub(super) struct KeptConnections(Arc<()>);
+
+impl KeptConnections {
+    fn count(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
     }
 }
 
@@ -137,9 +163,12 @@ impl NativeServer {
         })
     }
 
-    /// Closes the connections once their responses are sent, and tells drivers that this node is down.
+    /// Closes the connections once their responses are sent, and tells drivers that this node is down. The [`KeptConnections`]
+    /// stay open, unless [`NativeServer::close`] was called.
     pub async fn disconnect(&self) {
-        let (open, listeners) = (|| self.figures.connections.load(Ordering::Relaxed), &self.listeners);
+        let kept = || if self.is_closed_for_good() { 0 } else { self.kept_connections.count() };
+        let open = || self.figures.connections.load(Ordering::Relaxed).saturating_sub(kept());
+        let listeners = &self.listeners;
         self.advance(ServerState::Closing);
         // The event comes last, because a driver may react by closing its connections with requests in flight.
         wait_until("client connections to close", CLOSE_TIMEOUT, || open() <= listeners.count()).await;
@@ -152,19 +181,32 @@ impl NativeServer {
         wait_until("the last client connections to close", CLOSE_TIMEOUT, || open() == 0).await;
     }
 
+    /// Gives drivers time to close the [`KeptConnections`], after the node has left the cluster.
+    pub(in crate::server) async fn wait_for_drivers_to_leave(&self) {
+        let all_closed = async {
+            while self.kept_connections.count() > 0 {
+                tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
+            }
+        };
+        // The remaining connections are closed as when a node stops.
+        let _ = timeout(REMOVAL_TIMEOUT, all_closed).await;
+    }
+
     fn advance(&self, to: ServerState) {
         self.state.send_modify(|state| *state = to.max(*state));
     }
 }
 
 impl Reader {
-    /// The state of the server in which this connection begins to close.
-    pub(super) fn closes_at(&self) -> ServerState {
+    /// Whether this connection begins to close in this state of the server.
+    pub(super) fn closes_in(&self, state: ServerState) -> bool {
         match self.last_requests {
-            _ if self.is_registered => ServerState::Closed,
-            // The server stays in this state until no request is in flight.
-            LastRequests::Execute => ServerState::Draining,
-            _ => ServerState::Closing,
+            _ if state == ServerState::Open => false,
+            _ if self.is_registered => state == ServerState::Closed,
+            _ if self.kept.is_some() && !self.server.is_closed_for_good() => false,
+            // The server is draining until no request is in flight.
+            LastRequests::Execute => true,
+            _ => state >= ServerState::Closing,
         }
     }
 

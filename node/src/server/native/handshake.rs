@@ -8,7 +8,7 @@ use starling_cql_lite::protocol::payload::{
 use starling_cql_lite::protocol::response::{ResponseHead, write_supported};
 use starling_cql_lite::protocol::segment::SegmentFormat;
 
-use super::closing::LastRequests;
+use super::closing::{self, LastRequests};
 use super::outgoing::Framing;
 
 /// The options of the SUPPORTED message. The protocol has no Snappy compression from version 5 on. The last three
@@ -40,6 +40,7 @@ pub(super) struct StartupOptions {
     pub(super) throws_on_overload: bool,
     pub(super) wants_close_notice: bool,
     pub(super) last_requests: LastRequests,
+    pub(super) leaves_removed_nodes: bool,
 }
 
 /// Checks the options of STARTUP.
@@ -71,6 +72,8 @@ pub(super) fn negotiate(version: u8, options: &[(&str, &str)]) -> Result<Startup
     let throws_on_overload =
         option("THROW_ON_OVERLOAD").is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
     let wants_close_notice = option(CLOSE_NOTICE_OPTION) == Some(CLOSE_NOTICE_VERSION);
-    let last_requests = LastRequests::for_driver(option("DRIVER_NAME").unwrap_or_default());
-    Ok(StartupOptions { framing, throws_on_overload, wants_close_notice, last_requests })
+    let [driver, driver_version] = ["DRIVER_NAME", "DRIVER_VERSION"].map(|name| option(name).unwrap_or_default());
+    let last_requests = LastRequests::for_driver(driver);
+    let leaves_removed_nodes = closing::leaves_removed_nodes(driver, driver_version);
+    Ok(StartupOptions { framing, throws_on_overload, wants_close_notice, last_requests, leaves_removed_nodes })
 }

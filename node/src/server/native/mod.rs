@@ -138,7 +138,7 @@ pub(super) enum ServerState {
     Draining,
     /// Connections are closed, unless they have registered for events.
     Closing,
-    /// All connections are closed.
+    /// All connections are closed, except those that are [kept](closing::KeptConnections) while the node leaves.
     Closed,
 }
 
@@ -193,6 +193,7 @@ pub struct NativeServer {
     /// Whether the server will never open again. It is set before the change of `state` that announces it.
     is_closed_for_good: AtomicBool,
     gocql_turns: closing::GocqlTurns,
+    kept_connections: closing::KeptConnections,
     pub(super) passwords: Arc<Passwords>,
     logins: LoginRuntime,
     pub(super) authenticator: Authenticator,
@@ -246,6 +247,7 @@ impl NativeServer {
             state: watch::Sender::new(ServerState::Open),
             is_closed_for_good: AtomicBool::new(false),
             gocql_turns: closing::GocqlTurns::default(),
+            kept_connections: closing::KeptConnections::default(),
             figures: NativeMetrics::default(),
             clients: clients::Clients::default(),
             spread_queue: spread::SpreadQueue::default(),

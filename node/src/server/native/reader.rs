@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::backlog::{Backlog, DEADLINE};
 use super::budget::Reservation;
-use super::closing::LastRequests;
+use super::closing::{KeptConnections, LastRequests};
 use super::connection::{Backoff, Connection, FinishOnDrop};
 use super::inbound::{Broken, Inbound, Next};
 use super::outgoing::Framing;
@@ -68,6 +68,8 @@ pub(super) struct Reader {
     throws_on_overload: bool,
     pub(super) wants_close_notice: bool,
     pub(super) last_requests: LastRequests,
+    /// Present if the connection stays open while the node leaves.
+    pub(super) kept: Option<KeptConnections>,
     /// Whether the connection ends as soon as the received requests are refused.
     pub(super) is_ending: bool,
     /// Whether the client has registered for events.
@@ -110,6 +112,7 @@ impl Reader {
             throws_on_overload: false,
             wants_close_notice: false,
             last_requests: LastRequests::Refuse,
+            kept: None,
             is_ending: false,
             is_registered: false,
             state: server.state.subscribe(),
@@ -140,8 +143,8 @@ impl Reader {
             if self.is_admitted() != was_admitted {
                 return true;
             }
-            let closes_at = self.closes_at();
-            if *self.state.borrow_and_update() >= closes_at {
+            let state = *self.state.borrow_and_update();
+            if self.closes_in(state) {
                 // Boxed, to keep the tasks of open connections small.
                 let _ = Box::pin(self.close_in_order(stream, buffer)).await;
                 return false;
@@ -527,6 +530,7 @@ impl Reader {
         self.throws_on_overload = negotiated.throws_on_overload;
         self.wants_close_notice = negotiated.wants_close_notice;
         self.last_requests = negotiated.last_requests;
+        self.kept = negotiated.leaves_removed_nodes.then(|| self.server.kept_connections.clone());
         match next {
             login::Next::Ready => {
                 if self.server.needs_login() {
@@ -550,7 +554,8 @@ impl Reader {
             None => {
                 let types = types.iter().map(|name| name.to_ascii_uppercase()).collect();
                 self.server.listeners.register(&self.connection, types);
-                self.is_registered = true;
+                // The driver has to learn from another node that this node has left.
+                (self.is_registered, self.kept) = (true, None);
                 self.connection.append(|out| write_ready(out, head));
             }
         }

@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 
 use super::fixture::{Client, TestNode, query, serve};
 use crate::server::native::ServerState;
-use crate::server::native::drain::drain;
+use crate::server::native::drain::{drain, wait_for_clients};
 
 #[tokio::test]
 async fn clients_get_a_refusal_or_the_close_notice_and_then_the_event() {
@@ -90,4 +90,42 @@ async fn the_last_requests_of_gocql_are_executed() {
     let (header, last) = client.frame().await;
     assert!(matches!((header.stream, last.response), (0, Response::Error(CqlError::IsBootstrapping(_)))));
     assert_eq!(client.stream.read(&mut [0]).await.expect("an orderly end"), 0);
+}
+
+#[tokio::test]
+async fn a_leaving_node_keeps_the_connections_of_drivers_that_leave_removed_nodes() {
+    let served = serve(NodeConfig::default()).await;
+    let (server, write) = (&served.server, query("INSERT INTO ks.t (k, v) VALUES (1, 0x01)"));
+    let mut clients = Vec::new();
+    for (name, version) in [
+        ("ScyllaDB Rust Driver", "1.4.1"),
+        ("Apache Cassandra Java Driver", "4.19.0"),
+        ("DataStax Java Driver", "3.11.5"),
+    ] {
+        let mut client = served.unstarted().await;
+        let options = vec![("CQL_VERSION", "3.0.0"), ("DRIVER_NAME", name), ("DRIVER_VERSION", version)];
+        client.ask(&Request::Startup(options)).await;
+        clients.push(client);
+    }
+    server.suspend();
+    tokio::join!(wait_for_clients(&server.node, server), expect_end(clients.split_off(2)));
+    for client in &mut clients {
+        let refusal = client.ask(&write).await;
+        assert!(matches!(refusal, Response::Error(CqlError::IsBootstrapping(_))), "{refusal:?}");
+    }
+    // The decommission is aborted.
+    assert!(server.resume());
+    for client in &mut clients {
+        assert_eq!(client.ask(&write).await, Response::Void);
+    }
+    // A node that is stopped while it leaves closes all connections.
+    server.suspend();
+    wait_for_clients(&server.node, server).await;
+    tokio::join!(drain(&server.node, server), expect_end(clients));
+}
+
+async fn expect_end(clients: Vec<Client>) {
+    for mut client in clients {
+        assert_eq!(client.stream.read(&mut [0]).await.expect("an orderly end"), 0);
+    }
 }
