@@ -3,7 +3,7 @@
 //! The text ends at the first zero byte; what follows are values to bind, each of a length byte and so many bytes.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use starling_catalog::schema::Schema;
@@ -11,13 +11,15 @@ use starling_catalog::schema::change::ChangeContext;
 use starling_cql_lite::ast::Statement;
 use starling_cql_lite::collection::sort_parts;
 use starling_cql_lite::ordered;
-use starling_cql_lite::parser::parse_statement;
+use starling_cql_lite::parser::{parse_statement, parse_transaction};
 use starling_cql_lite::protocol::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_cql_lite::value::Value;
 use starling_query::ddl::apply;
+use starling_query::plan::transaction::{BoundTransaction, Reading};
 use starling_query::plan::{
-    BindContext, BoundValue, BoundValues, ConditionalWrite, Operation, ReadProgress, Verdict, WriteOperation, prepare,
+    BindContext, BoundValue, BoundValues, ConditionalWrite, Operation, Prepared, ReadProgress, Verdict, WriteOperation,
+    prepare,
 };
 use starling_storage::model::{Mutation, ReadResult};
 use uuid::Uuid;
@@ -25,7 +27,7 @@ use uuid::Uuid;
 /// Longest text that is looked at: quadratic work would show long before.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
-const TABLES: [&str; 6] = [
+const TABLES: [&str; 7] = [
     "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
     "CREATE TABLE ks.t (k int, c text, s text static, v blob, d decimal, vi varint, du duration, i inet, \
      ts timestamp, da date, ti time, tid timeuuid, b boolean, x double, y float, PRIMARY KEY (k, c)) \
@@ -36,6 +38,8 @@ const TABLES: [&str; 6] = [
     "CREATE TABLE ks.co (k frozen<list<int>>, c tuple<int, text>, l list<text>, s set<int>, m map<text, int>, \
      f frozen<map<int, frozen<set<text>>>>, v vector<float, 2>, w list<frozen<tuple<int, text, blob>>>, \
      sl list<int> static, PRIMARY KEY (k, c))",
+    "CREATE TABLE ks.x (k int, c int, s text static, n int, d decimal, l list<int>, m map<text, int>, f frozen<set<int>>, \
+     PRIMARY KEY (k, c)) WITH transactional_mode = 'full'",
 ];
 
 fn changed(schema: &Schema, statement: &Statement) -> Result<Schema, CqlError> {
@@ -64,9 +68,6 @@ pub(crate) fn run(bytes: &[u8]) {
     if let Ok(ty) = CqlType::parse(text) {
         value(&ty, values);
     }
-    let Ok(parsed) = parse_statement(text) else { return };
-    let _ = changed(schema(), &parsed.statement);
-    let Ok(prepared) = prepare(schema(), Some("ks"), parsed) else { return };
     let context = BindContext {
         now_us: 1_700_000_000_000_000,
         now_s: 1_700_000_000,
@@ -77,6 +78,16 @@ pub(crate) fn run(bytes: &[u8]) {
         paging_state: None,
     };
     let values = BoundValues::Positional(bound(values.get(1..).unwrap_or_default()));
+    if let Some(Ok(parsed)) = parse_transaction(text) {
+        let prepared = Prepared::of_transaction(schema(), Some("ks"), &parsed);
+        if let Ok(transaction) = prepared.and_then(|prepared| prepared.bind_transaction(values, &context)) {
+            transact(&Arc::new(transaction));
+        }
+        return;
+    }
+    let Ok(parsed) = parse_statement(text) else { return };
+    let _ = changed(schema(), &parsed.statement);
+    let Ok(prepared) = prepare(schema(), Some("ks"), parsed) else { return };
     match prepared.bind(values, &context) {
         Ok(Operation::Read(read)) => {
             let progress = ReadProgress::new(*read);
@@ -107,6 +118,27 @@ fn decide(write: &ConditionalWrite) {
     let written = ReadResult { partitions: vec![mutation.partition], ..ReadResult::default() };
     let _ = write.evaluate(&written, ballot + 1, now_s);
     let _ = write.result(Some(&written), now_s);
+}
+
+/// Evaluates a transaction on empty partitions, and then on the data that it has written.
+fn transact(transaction: &Arc<BoundTransaction>) {
+    let _ = transaction.explain();
+    let (now_s, mut stored) = (1_700_000_000, vec![ReadResult::default(); transaction.participants().len()]);
+    for stamp in [1_700_000_000_000_001, 1_700_000_000_000_002] {
+        let mut reading = Reading::new(transaction, now_s);
+        for (participant, result) in stored.iter_mut().enumerate() {
+            while reading.next_command(participant).is_some() {
+                if reading.feed(participant, std::mem::take(result)).is_err() {
+                    return;
+                }
+            }
+        }
+        let Ok(effects) = transaction.evaluate(&reading, stamp, now_s, now_s) else { return };
+        for (participant, mutation) in effects.mutations {
+            assert_eq!(Mutation::decode(&mutation.encode()).as_ref(), Ok(&mutation));
+            stored[participant].partitions = vec![mutation.partition];
+        }
+    }
 }
 
 fn check(write: &WriteOperation) {
