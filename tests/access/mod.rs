@@ -1,6 +1,7 @@
 //! Who may connect and log in, and what the node keeps secret.
 
 mod admin_api;
+mod audit_log;
 mod conditions;
 mod files;
 mod ipv6;

@@ -49,16 +49,20 @@ impl Draft {
     /// Writes the request to the audit log, if the settings want that.
     pub fn end(self, context: &Context, response: &ClientResponse) {
         let Some(filter) = &context.audit else { return };
+        let user = self.user.as_deref();
         let (category, operation) = match self.texts.as_slice() {
             _ if self.is_preparation => (Category::Prepare, "PREPARE_STATEMENT".to_owned()),
-            [text] => statement::kind(text),
+            [text] => match statement::kind(text) {
+                // A transaction can both write and read, so either category selects it.
+                (category, name) if name == "TRANSACTION" && !filter.wants(category, user) => (Category::Query, name),
+                kind => kind,
+            },
             _ => (Category::Dml, "BATCH".to_owned()),
         };
         let error = match response {
             ClientResponse::Error(error) => Some(error),
             _ => None,
         };
-        let user = self.user.as_deref();
         let (category, operation) = match error {
             Some(CqlError::Unauthorized(_)) => (Category::Auth, "UNAUTHORIZED_ATTEMPT".to_owned()),
             Some(_) if !filter.wants(category, user) => (Category::Error, "REQUEST_FAILURE".to_owned()),
