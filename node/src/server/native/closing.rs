@@ -90,12 +90,11 @@ impl LastRequests {
 }
 
 /// Whether a driver with this DRIVER_NAME and DRIVER_VERSION waits for the responses on its connections to a removed node, and
-/// then closes them. Other drivers, such as version 3 of the Java driver, fail the requests in flight.
+/// then closes them. Other drivers, such as version 3 of the Java driver, fail the requests in flight. The Node.js driver
+/// waits, but retries a refusal only once, so its requests would fail while two nodes leave.
 pub(super) fn leaves_removed_nodes(name: &str, version: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    name == "scylladb rust driver"
-        || name.contains("node.js")
-        || name.contains("java driver") && version.starts_with("4.")
+    name == "scylladb rust driver" || name.contains("java driver") && version.starts_with("4.")
 }
 
 /// Counts the connections that stay open while the node leaves. Each of them holds a clone.

@@ -101,6 +101,7 @@ async fn a_leaving_node_keeps_the_connections_of_drivers_that_leave_removed_node
         ("ScyllaDB Rust Driver", "1.4.1"),
         ("Apache Cassandra Java Driver", "4.19.0"),
         ("DataStax Java Driver", "3.11.5"),
+        ("Apache Cassandra Node.js Driver", "4.8.0"),
     ] {
         let mut client = served.unstarted().await;
         let options = vec![("CQL_VERSION", "3.0.0"), ("DRIVER_NAME", name), ("DRIVER_VERSION", version)];
