@@ -31,6 +31,12 @@ fresh() { # NODES
     for number in $(seq "$1"); do start "$number"; done
 }
 
+# Sets $target to the arguments of `starling bench` that name the running nodes.
+on_starling() { # REPLICAS
+    target=(--host "$network.1" --replication-factor "$1")
+    for pid in "${pids[@]}"; do target+=(--server-pid "$pid"); done
+}
+
 # Waits until the nodes have been idle for three seconds: each uses less than 4% of a core, and together they have 2% more.
 settle() {
     local before=0 now quiet=0 ticks_max=$((2 * ${#pids[@]} + 1))

@@ -1,24 +1,30 @@
 #!/usr/bin/env bash
 # Adds a datacenter of one node to three nodes: on loopback, and over a link with a round trip of 80 ms and 0.1% loss in each direction.
-# Prints the rate of streaming, and the latency of writes at LOCAL_QUORUM before and afterwards. The values do not compress.
-# Usage: [LINKS="loopback slow"] [KEYS=100000] benches/cluster/datacenter.sh STARLING
+# Prints the rate of streaming, and the latency of writes at LOCAL_QUORUM before and afterwards.
+# The data, READINGS and LOADED are as in members.sh.
+# Usage: [LINKS="loopback slow"] [KEYS=14000000] benches/cluster/datacenter.sh STARLING
 set -euo pipefail
 starling=${1:?usage: benches/cluster/datacenter.sh STARLING}
-export network=127.0.92
+export network=127.0.92 ready_s=900
 folder=''
 declare -A pids
 # shellcheck source=/dev/null
 source "$(dirname "$0")/../nodes.sh"
+# shellcheck source=/dev/null
+source "$(dirname "$0")/loaded.sh"
 
 metric() { # NODE NAME
     curl --silent --fail "http://$network.$1:9180/metrics" | awk -v name="$2" '$1 == name { print $2 }'
 }
 
 replicate() { # DATACENTERS
-    "$starling" shell "$network.1" -e "ALTER KEYSPACE starling_bench WITH replication = {'class': 'NetworkTopologyStrategy', $1}"
+    local keyspace deadline=$((SECONDS + 1800))
+    for keyspace in starling_bench ${READINGS:+b}; do
+        "$starling" shell "$network.1" --yes -e "ALTER KEYSPACE $keyspace WITH replication = {'class': 'NetworkTopologyStrategy', $1}"
+    done
     while [ "$(metric 1 starling_ranges_moving)" != 0 ]; do
-        [ $SECONDS -lt 900 ] || { echo "ranges are still moving after 15 minutes" >&2; exit 1; }
-        sleep 0.1
+        [ $SECONDS -lt $deadline ] || { echo "ranges are still moving after 30 minutes" >&2; exit 1; }
+        sleep 0.2
     done
 }
 
@@ -26,29 +32,31 @@ latency() { # NAME
     consistency=local-quorum write "$1" --only-given-hosts --skip-load --keys 1000 --rate 200 --warmup 1 --duration 5
 }
 
+load_first
+for number in 1 2 3; do start "$number"; done
+settle
 for link in ${LINKS:-loopback slow}; do
     stop
-    rm -rf "$folder"/[0-9]*
     offset=0
     if [ "$link" = slow ]; then
         offset=100
         python3 "$(dirname "$0")/slow_link.py" "$network" 4 3 80 0.001 &
-        # shellcheck disable=SC2034 # nodes.sh ends the processes in this array
         pids[relay]=$!
     fi
     for number in 1 2 3 4; do
         echo "broadcast_address: $network.$((offset + number))" >"$folder/$number.yaml"
-        seed=$((offset + 1)) start "$number" "$number" --config "$folder/$number.yaml" --dc "$([ "$number" = 4 ] && echo far || echo near)"
-        if [ "$number" = 3 ]; then
-            write "$link, loading" --keys "${KEYS:-100000}" --operations "${KEYS:-100000}" --value-bytes 2000 --warmup 0 >/dev/null
-            replicate "'near': 3"
-        fi
+        seed=$((offset + 1)) start "$number" "$number" --config "$folder/$number.yaml" --dc "$([ "$number" = 4 ] && echo far || echo datacenter1)"
     done
     latency "$link, LOCAL_QUORUM before"
     began=$(date +%s.%N)
-    replicate "'near': 3, 'far': 1"
+    replicate "'datacenter1': 3, 'far': 1"
     [ "$(metric 4 starling_stream_received_bytes_total)" -gt 0 ] || { echo "the new datacenter has received nothing" >&2; exit 1; }
     awk -v link="$link" -v began="$began" -v ended="$(date +%s.%N)" -v bytes="$(metric 4 starling_stream_received_bytes_total)" \
         'BEGIN { printf "%s: %.0f MB in %.1f s, %.1f MB/s\n", link, bytes / 1e6, ended - began, bytes / 1e6 / (ended - began) }'
     latency "$link, LOCAL_QUORUM afterwards"
+    replicate "'datacenter1': 3, 'far': 0"
+    admin 4 decommission
+    wait "${pids[4]}"
+    unset 'pids[4]'
+    rm -rf "${folder:?}/4"
 done

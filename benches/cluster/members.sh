@@ -3,6 +3,7 @@
 # moves, and the latency and the failed requests meanwhile. CASES chooses among these loads:
 #   idle       no load
 #   paced      RATE writes per second; 30% of saturation if no RATE is given
+#   a number   so many writes per second
 #   saturated  32 writes in flight
 #   second     only a second node joins the first, and copies all data. It also prints the CPU time of the first repair
 # The data is loaded into one node and compacted, and each move begins when the compactions after the last move have ended.
@@ -13,7 +14,7 @@ set -euo pipefail
 starling=${1:?usage: benches/cluster/members.sh STARLING [RATE]}
 read -r -a cases <<<"${CASES:-idle paced saturated}"
 for name in "${cases[@]}"; do
-    [[ $name =~ ^(idle|paced|saturated|second)$ ]] || { echo "CASES: $name is none of idle, paced, saturated, second" >&2; exit 2; }
+    [[ $name =~ ^(idle|paced|saturated|second|[0-9]+)$ ]] || { echo "CASES: $name is none of idle, paced, saturated, second, and no number" >&2; exit 2; }
 done
 network=127.0.79
 # The time limit of a join, and of a load.
@@ -113,6 +114,7 @@ for name in "${cases[@]}"; do
         idle) load=() ;;
         paced) load=(--rate "$rate") ;;
         saturated) load=(--in-flight 32) ;;
+        *) load=(--rate "$name") ;;
     esac
     if [ "$name" = idle ]; then
         # Lets the compactions of the preceding writes end.

@@ -15,15 +15,9 @@ other_address=${2:-}
 other_pid=${2:+${3:?the process id of the other database is missing}}
 export network=127.0.86 STARLING_COMMITLOG_SYNC=${SYNC:-batch}
 folder=''
-declare -A pids
 # shellcheck source=/dev/null
 source "$(dirname "$0")/../nodes.sh"
 target=()
-
-on_starling() { # REPLICAS
-    target=(--host "$network.1" --replication-factor "$1")
-    for pid in "${pids[@]}"; do target+=(--server-pid "$pid"); done
-}
 
 on_other() {
     target=(--host "$other_address" --server-pid "$other_pid")

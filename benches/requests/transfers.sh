@@ -10,15 +10,9 @@ other_address=${2:-}
 other_pid=${2:+${3:?the process id of the other database is missing}}
 export network=127.0.90
 folder=''
-declare -A pids
 # shellcheck source=/dev/null
 source "$(dirname "$0")/../nodes.sh"
 target=()
-
-on_starling() { # REPLICAS
-    target=(--host "$network.1" --replication-factor "$1")
-    for pid in "${pids[@]}"; do target+=(--server-pid "$pid"); done
-}
 
 run() { # NAME [ARGUMENT...]
     "$starling" bench "${target[@]}" --consistency quorum --workload transfers --keys "${keys:-${KEYS:-20000}}" --in-flight 32 \
