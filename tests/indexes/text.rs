@@ -1,7 +1,7 @@
 //! Text search on real nodes.
 
 use starling_cql_lite::protocol::CqlError;
-use starling_ring::ConsistencyLevel::Serial;
+use starling_ring::ConsistencyLevel::{All, Serial};
 
 use super::{
     ask, assert_indexes_are_complete, create_keyspace, keys_where, numbers, plan, run, wait_until_all_are_up,
@@ -51,6 +51,11 @@ fn a_search_sees_the_writes_that_its_coordinator_has_missed() {
         steps.contains("body has all of 'pot'") && steps.contains("BM25 of 'green', 'tea' in body, from by_body"),
         "{steps}"
     );
+    // A search at QUORUM asks only two replicas, so one node may not have used its index yet.
+    cluster.nodes().iter().for_each(|node| wait_until_built(node.address));
+    wait_until("all replicas answer a search", || {
+        Client::connect(first).query(BEST, All).is_ok_and(|rows| rows.len() == 3)
+    });
     assert_indexes_are_complete(&cluster);
 }
 
