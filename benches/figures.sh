@@ -27,10 +27,10 @@ search() { # PART [ARGUMENT...]
     "$here/search/run.sh" "$starling" "$@"
 }
 
-disk() { # ADDRESS PID
-    local nodetool
+disk() {
+    local nodetool address=${CASSANDRA:?}
     read -r -a nodetool <<<"${NODETOOL:?}"
-    "$here/storage/disk.sh" "$starling" "${FLIGHTS:?}" "$1" "${CASSANDRA_DATA:?}" "${nodetool[@]}"
+    "$here/storage/disk.sh" "$starling" "${FLIGHTS:?}" "${address% *}" "${CASSANDRA_DATA:?}" "${nodetool[@]}"
 }
 
 measure() { # PART
@@ -45,7 +45,7 @@ measure() { # PART
         peer-shapes) DURATION=5 SHAPES='slice newest documents' with_cassandra "$here/requests/peer.sh" "$starling" ;;
         peer-conditional) SYNC=periodic ONE_NODE=1 ROUNDS=3 DURATION=5 with_cassandra "$here/requests/transactions.sh" "$starling" ;;
         peer-transfers) ROUNDS=1 DURATION=30 with_cassandra "$here/requests/transfers.sh" "$starling" ;;
-        peer-disk) with_cassandra disk ;;
+        peer-disk) disk ;;
         peer-views) with_cassandra search views ;;
         peer-vectors) VECTORS=30000 with_cassandra search peer ;;
         requests) "$starling" bench figures --keys 1000000 --rounds 3 --duration 4 --commitlog-sync batch ;;
