@@ -2,8 +2,8 @@
 
 Usage: time_series_load.py HOST ROWS
 
-A reading has twelve channels of noise, and takes about 90 bytes on disk. The readings of time_series.py take five bytes, so
-loading gigabytes of them would take hours.
+A reading has twelve channels of noise, and takes about 90 bytes on disk. The readings of time_series.py take five
+bytes, so loading gigabytes of them would take hours.
 """
 
 import random
