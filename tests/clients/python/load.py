@@ -9,7 +9,9 @@ import sys
 import threading
 import time
 
-from cassandra.policies import RetryPolicy
+from cassandra.cluster import Session
+from cassandra.connection import ConnectionShutdown
+from cassandra.policies import DCAwareRoundRobinPolicy, RetryPolicy
 from cassandra.protocol import IsBootstrappingErrorMessage
 from session import CONTACT_POINTS, connect, credentials
 
@@ -25,10 +27,24 @@ class WriteRetries(RetryPolicy):
     The driver's default policy also retries every request whose connection has closed.
     """
 
+    def __init__(self, session: Session) -> None:
+        self.session = session
+
     def on_request_error(self, query: object, consistency: int, error: Exception, retry_num: int) -> tuple[int, None]:
-        if os.path.exists(os.environ.get("TEST_STRICT", "")) and not isinstance(error, IsBootstrappingErrorMessage):
+        is_strict = os.path.exists(os.environ.get("TEST_STRICT", ""))
+        if is_strict and not isinstance(error, IsBootstrappingErrorMessage) and not self.has_replaced_pool(error):
             return self.RETHROW, None
         return super().on_request_error(query, consistency, error, retry_num)
+
+    def has_replaced_pool(self, error: Exception) -> bool:
+        """Whether the driver has closed the connection itself, because it has opened a second one to the same node.
+
+        It often does that when it finds a new node. If the node had closed the connection, the driver would have none.
+        """
+        return isinstance(error, ConnectionShutdown) and any(
+            f" {host.endpoint} " in str(error) and pool["open_count"] > 0
+            for host, pool in self.session.get_pool_state().items()
+        )
 
 
 class Writer(threading.Thread):
@@ -61,14 +77,17 @@ class Writer(threading.Thread):
 
 
 def main():
-    session = connect(CONTACT_POINTS[:1], auth_provider=credentials()).connect(wait_for_all_pools=True)
+    # A node closes a connection cleanly only if every writer waits for it by then. Round robin takes each writer there
+    # within a few requests; the tokens of the keys may not.
+    cluster = connect(CONTACT_POINTS[:1], routing=DCAwareRoundRobinPolicy(), auth_provider=credentials())
+    session = cluster.connect(wait_for_all_pools=True)
     session.execute(
         "CREATE KEYSPACE load WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}"
     )
     session.execute("CREATE TABLE load.rows (k int PRIMARY KEY, v text)")
     insert = session.prepare("INSERT INTO load.rows (k, v) VALUES (?, ?)")
     select = session.prepare("SELECT v FROM load.rows WHERE k = ?")
-    insert.retry_policy = WriteRetries()
+    insert.retry_policy = WriteRetries(session)
     writers = [Writer(session, insert, select, first) for first in range(WRITERS)]
     for writer in writers:
         writer.start()

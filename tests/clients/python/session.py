@@ -11,11 +11,11 @@ from cassandra.policies import DCAwareRoundRobinPolicy, TokenAwarePolicy
 CONTACT_POINTS = os.environ["TEST_CONTACT_POINTS"].split(",")
 
 
-def connect(contact_points, consistency=ConsistencyLevel.QUORUM, **options):
+def connect(contact_points, consistency=ConsistencyLevel.QUORUM, routing=None, **options):
     """A cluster object of the client with its defaults, but for the level and patient timeouts."""
     profile = ExecutionProfile(
         consistency_level=consistency,
-        load_balancing_policy=TokenAwarePolicy(DCAwareRoundRobinPolicy()),
+        load_balancing_policy=routing or TokenAwarePolicy(DCAwareRoundRobinPolicy()),
         request_timeout=60,
     )
     return Cluster(
