@@ -13,8 +13,8 @@ starling=$(realpath "$1") results=$(realpath --canonicalize-missing "$2") here=$
 parts=("${@:3}")
 if [ $# = 2 ]; then
     parts=(peer-{rows,shapes,conditional,disk,views,vectors} requests time-series-{readings,expiry,sessions,steady,away} large-values
-        at-size everyday roles frozen {members,restore,datacenter}-{rows,readings} members-fresh rounds planner churn streams idle-streams
-        recall vectors growth spread relevance hybrid texts)
+        at-size everyday conditional roles frozen {members,restore,datacenter}-{rows,readings} members-fresh compression rounds planner
+        churn streams idle-streams recall vectors growth spread relevance hybrid texts)
 fi
 
 with_cassandra() { # COMMAND...
@@ -53,6 +53,8 @@ measure() { # PART
         large-values) "$here/storage/large_values.sh" "$starling" ;;
         at-size) "$here/storage/at_size.sh" "$starling" ;;
         everyday) DURATION=4 "$here/requests/everyday.sh" "$starling" ;;
+        conditional) ROUNDS=1 DURATION=10 "$here/requests/transactions.sh" "$starling" ;;
+        compression) "$here/cluster/compression.sh" "$starling" ;;
         roles) "$here/requests/roles.sh" "$starling" ;;
         frozen) ROUNDS=3 "$here/requests/strain.sh" "$starling" frozen ;;
         members-rows) BASELINE_S=10 CASES='saturated 300 paced' "$here/cluster/members.sh" "$starling" ;;
