@@ -20,21 +20,22 @@ fn full_disks(address: Ipv4Addr) -> Vec<String> {
     full.map(|node| node["address"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Two nodes with the table `a` on both. The second node has the volume.
-fn cluster_with_volume(name: &str) -> (Volume, Cluster, Rows) {
+/// Two nodes with the table `a` on both. The second node has the volume. The volume comes after the cluster, so that
+/// it is unmounted before the cluster's directory is removed.
+fn cluster_with_volume(name: &str) -> (Cluster, Volume, Rows) {
     let mut cluster = Cluster::of(name, 1);
     let volume = Volume::mount(&cluster, VOLUME_BYTES);
     let mut node = cluster.prepare(&[]);
     node.data_dir = volume.data_dir();
     cluster.add_prepared(node);
     let rows = Rows::create(cluster.address(0), 2, &["a"]);
-    (volume, cluster, rows)
+    (cluster, volume, rows)
 }
 
 #[test]
 fn every_node_says_whose_disk_is_full() {
     with_mounts("reported::every_node_says_whose_disk_is_full", || {
-        let (volume, cluster, mut rows) = cluster_with_volume("disk-reported");
+        let (cluster, volume, mut rows) = cluster_with_volume("disk-reported");
         let (healthy, full) = (cluster.address(0), cluster.address(1));
         rows.insert("a", 0, All).unwrap();
         volume.fill();
@@ -62,7 +63,7 @@ fn every_node_says_whose_disk_is_full() {
 #[test]
 fn truncated_data_leaves_a_full_disk_with_its_last_snapshot() {
     with_mounts("reported::truncated_data_leaves_a_full_disk_with_its_last_snapshot", || {
-        let (volume, cluster, mut rows) = cluster_with_volume("disk-snapshot");
+        let (cluster, volume, mut rows) = cluster_with_volume("disk-snapshot");
         let (healthy, full) = (cluster.address(0), cluster.address(1));
         (0..240).for_each(|key| wait_until("a write is acknowledged", || rows.insert("a", key, All).is_ok()));
         admin_ok(healthy, &["snapshot", "--name", "before"]);
