@@ -3,12 +3,13 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
+use std::process::Command;
 
 use base64::Engine;
 
 use super::browser::Browser;
 use super::{Client, settings_file};
-use crate::harness::{Cluster, admin_ok, http, wait_until};
+use crate::harness::{Cluster, admin_ok, http, program, wait_until};
 
 const VIEWS: [&str; 9] =
     ["overview", "tables", "requests", "clients", "streams", "maintenance", "settings", "events", "console"];
@@ -110,6 +111,21 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
         browser.evaluate("return document.querySelector('#version').textContent", ""),
         concat!("version ", env!("CARGO_PKG_VERSION"))
     );
+}
+
+#[test]
+fn the_partitions_where_transactions_wait_are_listed() {
+    let cluster = Cluster::of("page-contention", 1);
+    let Some(browser) = Browser::start("page-contention", cluster.folder()) else { return };
+    open_view(&browser, &cluster, "requests");
+    browser.wait_for_text("No transaction has waited");
+    let mut bench = Command::new(program());
+    bench.args(["bench", "--workload", "transfers", "--keys", "4", "--warmup", "0", "--duration", "1", "--host"]);
+    assert!(bench.arg(cluster.address(0).to_string()).output().unwrap().status.success());
+    wait_until("an account is listed", || first_row(&browser, "Contended partitions").contains("accounts"));
+    if let Some(directory) = std::env::var_os("STARLING_PICTURES").map(PathBuf::from) {
+        browser.save_picture(&directory.join("contention.png"));
+    }
 }
 
 #[test]
