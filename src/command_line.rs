@@ -1,5 +1,4 @@
 //! Parses the command line. The help texts come from doc comments, so their Markdown is removed here.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use std::ffi::OsString;
 
@@ -27,7 +26,7 @@ pub fn parse<T: Parser>() -> Result<T, anyhow::Result<()>> {
     let verb =
         error.get(ContextKind::InvalidSubcommand).filter(|_| is_admin && error.kind() == ErrorKind::InvalidSubcommand);
     match verb.and_then(|verb| nodetool::answer(&verb.to_string())) {
-        Some(answer) => Err(answer.map(|line| println!("{line}"))),
+        Some(answer) => Err(answer.map(|line| say!("{line}"))),
         None => error.exit(),
     }
 }

@@ -1,7 +1,6 @@
 //! `starling demo`: a cluster of a few nodes in one process, on addresses of the loopback range.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
@@ -56,9 +55,16 @@ pub fn run(arguments: DemoArguments) -> Result<()> {
             nodes = start(count, listen, &folder) => nodes?,
             () = signals.wait() => return anyhow::Ok(()),
         };
-        println!("The cluster's web page is at http://{listen}:{}/", Settings::default().admin_port);
+        writeln!(
+            std::io::stdout(),
+            "The cluster's web page is at http://{listen}:{}/",
+            Settings::default().admin_port
+        )?;
         if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() {
-            println!("\nA cluster of {count} nodes is up. SAMPLE loads some data to query. EXIT ends the demo.\n");
+            writeln!(
+                std::io::stdout(),
+                "\nA cluster of {count} nodes is up. SAMPLE loads some data to query. EXIT ends the demo.\n"
+            )?;
             shell_or_signal(listen, &mut signals).await?;
         } else {
             eprintln!(
@@ -117,7 +123,7 @@ async fn start(count: u8, listen: Ipv4Addr, folder: &Folder) -> Result<Vec<Runni
     }
     // All are started before any is waited for: nodes that come back open once they know each other.
     for node in &nodes {
-        println!("{}", node.ready().await?);
+        writeln!(std::io::stdout(), "{}", node.ready().await?)?;
     }
     Ok(nodes)
 }

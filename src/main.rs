@@ -1,5 +1,8 @@
 //! Starling: one binary whose subcommands are wired here.
 
+#[macro_use]
+mod output;
+
 mod admin;
 mod command_line;
 mod demo;

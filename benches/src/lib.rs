@@ -1,7 +1,6 @@
 //! `starling bench`: a load generator for servers that speak CQL. It applies load in a closed loop (a fixed number of
 //! requests in flight) or an open loop (a fixed rate, with latency counted from the intended start), and reports
 //! throughput, latency and the servers' CPU time per operation.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 mod args;
 mod command;
@@ -16,6 +15,7 @@ mod figures;
 mod hiccups;
 mod keys;
 mod outcome;
+mod output;
 mod pace;
 pub mod processes;
 mod progress;

@@ -1,5 +1,4 @@
 //! `starling admin audit verify`: whether the audit log is as it was written.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use std::path::PathBuf;
 
@@ -38,6 +37,6 @@ pub fn run(node: &Endpoint, command: &AuditCommand) -> Result<()> {
             (first, last, hash.to_owned())
         }
     };
-    println!("Lines {first} to {last} are as they were written. The last one has the hash {hash}.");
+    say!("Lines {first} to {last} are as they were written. The last one has the hash {hash}.");
     Ok(())
 }

@@ -1,5 +1,4 @@
 //! `starling admin cidr-groups`, `set-cidr-group` and `drop-cidr-group`.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use anyhow::Result;
 use serde_json::Value;
@@ -10,8 +9,8 @@ use super::{Endpoint, escaped, plain};
 pub fn set(node: &Endpoint, name: &str, ranges: &[String]) -> Result<()> {
     node.post(&format!("/v1/cidr_groups?name={}&ranges={}", escaped(name), escaped(&ranges.join(","))))?;
     match ranges {
-        [] => println!("The group {name} is dropped."),
-        _ => println!("The group {name} has {}.", ranges.join(", ")),
+        [] => say!("The group {name} is dropped."),
+        _ => say!("The group {name} has {}.", ranges.join(", ")),
     }
     Ok(())
 }
@@ -19,10 +18,10 @@ pub fn set(node: &Endpoint, name: &str, ranges: &[String]) -> Result<()> {
 pub fn print(answer: &Value) {
     let groups = answer["groups"].as_array().map_or(&[][..], Vec::as_slice);
     if groups.is_empty() {
-        return println!("There are no groups.");
+        return say!("There are no groups.");
     }
     for group in groups {
         let ranges: Vec<&str> = group["ranges"].as_array().into_iter().flatten().map(plain).collect();
-        println!("{:<24}  {}", plain(&group["name"]), ranges.join(", "));
+        say!("{:<24}  {}", plain(&group["name"]), ranges.join(", "));
     }
 }

@@ -1,5 +1,4 @@
 //! The commands that change how one node runs: flushes, compactions, the log level and the throttles.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
@@ -103,22 +102,22 @@ const HINTS: &str = "hinted_handoff_throttle";
 
 pub fn run(node: &Endpoint, command: &ControlCommand) -> Result<()> {
     let print_setting =
-        |name: &str| node.get("/v1/settings").map(|all| println!("{name}: {} per second", cell(&all[name])));
+        |name: &str| node.get("/v1/settings").map(|all| say!("{name}: {} per second", cell(&all[name])));
     match command {
         ControlCommand::Flush(tables) => {
             tables.queries().iter().try_for_each(|query| node.post(&format!("/v1/flush?{query}")).map(drop))?;
-            println!("The memtables are flushed.");
+            say!("The memtables are flushed.");
         }
         ControlCommand::Compact { tables, .. } => {
             for query in tables.queries() {
                 let begun = node.post(&format!("/v1/compact?{query}"))?;
                 operations::follow(node, &begun, |_| Ok(()))?;
-                println!("Compacted {}.", counted(&begun["tables"], "table"));
+                say!("Compacted {}.", counted(&begun["tables"], "table"));
             }
         }
         ControlCommand::Refreshsizeestimates => {
             let report = node.get("/v1/reports/disk_usage?refresh=true")?;
-            println!("Measured {}.", counted(&report["rows"].as_array().map_or(0, Vec::len).into(), "table"));
+            say!("Measured {}.", counted(&report["rows"].as_array().map_or(0, Vec::len).into(), "table"));
         }
         ControlCommand::Settings(format) => settings::list(node, format)?,
         ControlCommand::Set { name, value, cluster: false } => set(node, name, value)?,
@@ -155,6 +154,6 @@ fn set_log_level(node: &Endpoint, arguments: &[String]) -> Result<()> {
 fn print_levels(answer: &Value) {
     for directive in plain(&answer["filter"]).split(',') {
         let (module, level) = directive.split_once('=').unwrap_or(("ROOT", directive));
-        println!("{module}: {level}");
+        say!("{module}: {level}");
     }
 }

@@ -1,12 +1,11 @@
 //! With which keys a node's files are encrypted, for people.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use serde_json::Value;
 
 use super::text::size;
 
 pub fn print(answer: &Value) {
-    println!("{:<16}  {:>6}  {:>10}  Used for", "Key", "Files", "Size");
+    say!("{:<16}  {:>6}  {:>10}  Used for", "Key", "Files", "Size");
     for one in answer["keys"].as_array().into_iter().flatten() {
         let snapshots: Vec<&str> =
             one["snapshots"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -20,6 +19,6 @@ pub fn print(answer: &Value) {
             uses.push(format!("snapshots: {}", snapshots.join(", ")));
         }
         let key = one["key"].as_str().unwrap_or("not encrypted");
-        println!("{key:<16}  {:>6}  {:>10}  {}", one["files"].to_string(), size(&one["bytes"]), uses.join("; "));
+        say!("{key:<16}  {:>6}  {:>10}  {}", one["files"].to_string(), size(&one["bytes"]), uses.join("; "));
     }
 }

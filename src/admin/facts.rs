@@ -1,5 +1,4 @@
 //! The commands that show facts about one node or about the cluster's layout.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use std::collections::BTreeMap;
 
@@ -85,7 +84,7 @@ pub fn run(node: &Endpoint, command: &FactCommand) -> Result<()> {
             let info = node.get("/v1/info")?;
             let versions = json!({ "version": info["version"], "release_version": info["release_version"] });
             show(&versions, format.format, |_| {
-                println!("ReleaseVersion: {}\nStarling: {}", cell(&info["release_version"]), cell(&info["version"]));
+                say!("ReleaseVersion: {}\nStarling: {}", cell(&info["release_version"]), cell(&info["version"]));
             })
         }
         FactCommand::Describecluster(format) => show(&describe_cluster(node)?, format.format, print_cluster),
@@ -93,7 +92,7 @@ pub fn run(node: &Endpoint, command: &FactCommand) -> Result<()> {
             let [keyspace, table, key] = [keyspace, table, key].map(|argument| escaped(argument));
             let answer = node.get(&format!("/v1/endpoints?keyspace={keyspace}&table={table}&key={key}"))?;
             show(&answer, format.format, |_| {
-                list(&answer["endpoints"]).iter().for_each(|address| println!("{}", cell(address)))
+                list(&answer["endpoints"]).iter().for_each(|address| say!("{}", cell(address)))
             })
         }
         FactCommand::Compactionstats { format, .. } => {
@@ -128,17 +127,17 @@ fn describe_cluster(node: &Endpoint) -> Result<Value> {
 }
 
 fn print_cluster(cluster: &Value) {
-    println!("Cluster Information:");
+    say!("Cluster Information:");
     for (title, field) in [("Name", "name"), ("Snitch", "snitch"), ("Partitioner", "partitioner")] {
-        println!("\t{title}: {}", cell(&cluster[field]));
+        say!("\t{title}: {}", cell(&cluster[field]));
     }
     for (title, field) in
         [("Schema versions", "schema_versions"), ("Datacenters", "datacenters"), ("Versions", "versions")]
     {
-        println!("\t{title}:");
+        say!("\t{title}:");
         for (name, addresses) in cluster[field].as_object().into_iter().flatten() {
             let addresses: Vec<&str> = addresses.as_array().into_iter().flatten().map(plain).collect();
-            println!("\t\t{}: [{}]", cell(&name.as_str().into()), addresses.join(", "));
+            say!("\t\t{}: [{}]", cell(&name.as_str().into()), addresses.join(", "));
         }
     }
 }

@@ -1,5 +1,4 @@
 //! What a node keeps for others, for people.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use serde_json::Value;
 
@@ -9,15 +8,20 @@ pub fn print(hints: &Value) {
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
     let pending = hints["pending"].as_array().map_or(&[][..], Vec::as_slice);
     if pending.is_empty() {
-        println!("Nothing waits: no replica has missed a write of this node's.");
+        say!("Nothing waits: no replica has missed a write of this node's.");
     } else {
-        println!(
+        say!(
             "{:<15}  {:<36}  {:<5}  {:>10}  {:>10}  {:<23}  State",
-            "Address", "Host ID", "Up", "Hints", "Size", "Oldest (UTC)"
+            "Address",
+            "Host ID",
+            "Up",
+            "Hints",
+            "Size",
+            "Oldest (UTC)"
         );
     }
     for one in pending {
-        println!(
+        say!(
             "{:<15}  {:<36}  {:<5}  {:>10}  {:>10}  {:<23}  {}",
             text(&one["address"]),
             text(&one["host_id"]),
@@ -28,7 +32,7 @@ pub fn print(hints: &Value) {
             if one["delivering"] == true { "being delivered" } else { "waiting" },
         );
     }
-    println!(
+    say!(
         "\nSince the start: {} kept, {} delivered, {} not kept ({} for want of room, {} after max_hint_window), {} too old. \
          Room: {}.",
         hints["kept"],

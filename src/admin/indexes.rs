@@ -1,5 +1,4 @@
 //! `starling admin indexes`: how far a node has built its secondary indexes, and their sizes.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use serde_json::Value;
 
@@ -8,11 +7,11 @@ use super::text::size;
 pub fn print(answer: &Value) {
     let indexes = answer["indexes"].as_array().map_or(&[][..], Vec::as_slice);
     if indexes.is_empty() {
-        println!("There are no indexes.");
+        say!("There are no indexes.");
         return;
     }
     let search = if indexes.iter().any(|index| index["vector_search"].is_string()) { "  Vector search" } else { "" };
-    println!("{:<40}  {:<32}  {:<14}  {:>12}  {:>10}{search}", "Index", "On", "State", "Entries", "Size");
+    say!("{:<40}  {:<32}  {:<14}  {:>12}  {:>10}{search}", "Index", "On", "State", "Entries", "Size");
     for index in indexes {
         let text = |name: &str| index[name].as_str().unwrap_or_default();
         let state = match index["built"] == true {
@@ -21,7 +20,7 @@ pub fn print(answer: &Value) {
         };
         let search = index["vector_search"].as_str().map_or_else(String::new, |search| format!("  {search}"));
         let recall = index["recall"].as_f64().map_or_else(String::new, |recall| format!(", recall {recall:.3}"));
-        println!(
+        say!(
             "{:<40}  {:<32}  {state:<14}  {:>12}  {:>10}{search}{recall}",
             format!("{}.{}", text("keyspace"), text("index")),
             format!("{}({})", text("table"), text("column")),
@@ -29,5 +28,5 @@ pub fn print(answer: &Value) {
             size(&index["size_bytes"]),
         );
     }
-    println!("\nEntries are counted by the last sweep. The size leaves out the entries that are still in memory.");
+    say!("\nEntries are counted by the last sweep. The size leaves out the entries that are still in memory.");
 }

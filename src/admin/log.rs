@@ -1,5 +1,4 @@
 //! The log of membership and schema, for people.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use serde_json::Value;
 
@@ -8,13 +7,13 @@ const TO_THE_SECOND: usize = "2026-01-31 23:59:59".len();
 
 pub fn print(log: &Value) {
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
-    println!("Cluster:   {} ({})", text(&log["cluster"]["name"]), text(&log["cluster"]["id"]));
-    println!("Position:  {} (generation {}, epoch {})", text(&log["position"]), log["generation"], log["epoch"]);
+    say!("Cluster:   {} ({})", text(&log["cluster"]["name"]), text(&log["cluster"]["id"]));
+    say!("Position:  {} (generation {}, epoch {})", text(&log["position"]), log["generation"], log["epoch"]);
     print_deciders(log);
-    println!("\nNodes");
-    println!("{:<8}  {:<5}  {:<15}  {:<36}  {:<7}  Position", "State", "Up", "Address", "Host ID", "Decides");
+    say!("\nNodes");
+    say!("{:<8}  {:<5}  {:<15}  {:<36}  {:<7}  Position", "State", "Up", "Address", "Host ID", "Decides");
     for node in list(&log["nodes"]) {
-        println!(
+        say!(
             "{:<8}  {:<5}  {:<15}  {:<36}  {:<7}  {}",
             text(&node["state"]),
             if node["up"] == true { "up" } else { "down" },
@@ -25,12 +24,12 @@ pub fn print(log: &Value) {
         );
     }
     let entries = list(&log["entries"]);
-    println!("\nEntries (the last {} of {} at hand)", entries.len(), log["entries_at_hand"]);
-    println!("{:<10}  {:<19}  {:<12}  {:<15}  Summary", "Position", "When (UTC)", "Kind", "Proposed by");
+    say!("\nEntries (the last {} of {} at hand)", entries.len(), log["entries_at_hand"]);
+    say!("{:<10}  {:<19}  {:<12}  {:<15}  Summary", "Position", "When (UTC)", "Kind", "Proposed by");
     for entry in entries {
         let when = text(&entry["proposed_at"]);
         let proposer = entry["proposer_address"].as_str().or(entry["proposer"].as_str()).unwrap_or("-");
-        println!(
+        say!(
             "{:<10}  {:<19}  {:<12}  {:<15}  {}",
             text(&entry["position"]),
             when.get(..TO_THE_SECOND).unwrap_or(&when),
@@ -45,7 +44,7 @@ fn print_deciders(log: &Value) {
     let deciders = list(&log["deciders"]);
     let alive = deciders.iter().filter(|decider| decider["alive"] == true).count();
     let can = if log["has_majority"] == true { "can" } else { "cannot" };
-    println!(
+    say!(
         "Voters:    {alive} of {} alive, {} needed: membership and schema {can} be changed",
         deciders.len(),
         deciders.len() / 2 + 1

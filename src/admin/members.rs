@@ -67,10 +67,10 @@ pub fn scale_down(node: &Endpoint, stateful_set: &str, replicas: u32, options: &
         leaving.extend(named.map(|member| (name.clone(), *member)));
     }
     if leaving.is_empty() {
-        println!("No member has to leave: none has the name {stateful_set}-{replicas} or one with a higher number.");
+        say!("No member has to leave: none has the name {stateful_set}-{replicas} or one with a higher number.");
     }
     for (name, member) in leaving {
-        println!("{name} is {member}.");
+        say!("{name} is {member}.");
         remove(node, Some(member), options)?;
     }
     Ok(())
@@ -81,7 +81,7 @@ pub fn remove(node: &Endpoint, host_id: Option<Uuid>, options: &LeaveOptions) ->
     let argument = host_id.map(|host_id| format!("?host_id={host_id}")).unwrap_or_default();
     if options.abort {
         let done = node.post(&format!("/v1/members/stay{argument}"))?;
-        println!("{} stays (the log is at {}).", plain(&done["host_id"]), plain(&done["position"]));
+        say!("{} stays (the log is at {}).", plain(&done["host_id"]), plain(&done["position"]));
         return Ok(());
     }
     let force = if argument.is_empty() { "?force=" } else { "&force=" };
@@ -91,12 +91,12 @@ pub fn remove(node: &Endpoint, host_id: Option<Uuid>, options: &LeaveOptions) ->
     }
     let host = plain(&begun["host_id"]);
     if options.no_wait {
-        println!("{host} is leaving (the log is at {}).", plain(&begun["position"]));
-        begun["operation"].as_str().inspect(|id| println!("Operation {id} has begun."));
+        say!("{host} is leaving (the log is at {}).", plain(&begun["position"]));
+        begun["operation"].as_str().inspect(|id| say!("Operation {id} has begun."));
         return Ok(());
     }
     let position = if begun["operation"].is_string() { follow(node, &begun)? } else { follow_status(node, &begun)? };
-    println!("{host} has left the cluster. The log is at {position}.");
+    say!("{host} has left the cluster. The log is at {position}.");
     Ok(())
 }
 
@@ -109,13 +109,13 @@ fn follow(node: &Endpoint, begun: &Value) -> Result<String> {
             // The leaving node may have exited already.
             let outlook = node.get("/v1/cluster/transfers").ok().as_ref().and_then(super::transfers::outlook);
             let outlook = outlook.map_or_else(String::new, |outlook| format!(": {outlook}"));
-            print!("\r\x1b[K{} ranges are still to be moved{outlook}", progress["ranges_moving"]);
+            put!("\r\x1b[K{} ranges are still to be moved{outlook}", progress["ranges_moving"]);
             shown_at = Some(std::time::Instant::now());
         }
         Ok(std::io::stdout().flush()?)
     });
     if is_terminal {
-        println!();
+        say!();
     }
     Ok(plain(&ended?["position"]).to_owned())
 }
@@ -153,8 +153,6 @@ pub fn clean_up(node: &Endpoint) -> Result<()> {
         std::thread::sleep(POLL_INTERVAL);
     }
     node.post("/v1/cleanup")?;
-    println!(
-        "No ranges are moving, and this node has deleted those that moved away. Nodes also do this by themselves."
-    );
+    say!("No ranges are moving, and this node has deleted those that moved away. Nodes also do this by themselves.");
     Ok(())
 }

@@ -1,5 +1,4 @@
 //! `starling admin`: sends requests to a node's admin API and prints the answers.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 mod audit;
 mod cidr_groups;
@@ -233,7 +232,7 @@ pub fn run(arguments: &AdminArguments) -> Result<()> {
     if let AdminCommand::ScaleDown { replicas, .. } = &arguments.command
         && release::keeps_all_pods(*replicas)?
     {
-        println!("No member has to leave: the installed release has at most {replicas} pods.");
+        say!("No member has to leave: the installed release has at most {replicas} pods.");
         return Ok(());
     }
     let node = &Endpoint::new(&arguments.host, arguments.port, &arguments.login)?;
@@ -258,7 +257,7 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
             if let Some(why) = node.get("/readyz")?["writes_refused"].as_str() {
                 anyhow::bail!("This node serves reads, TRUNCATE and DROP, but refuses writes: {why}");
             }
-            println!("This node serves clients.");
+            say!("This node serves clients.");
         }
         AdminCommand::Snapshot(arguments) => snapshots::take(node, arguments)?,
         AdminCommand::Snapshots(format) => show(&node.get("/v1/snapshots")?, format.format, snapshots::print)?,
@@ -271,7 +270,7 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
         AdminCommand::Transfers { format, .. } => show(&node.get("/v1/transfers")?, format.format, transfers::print)?,
         AdminCommand::Drain => {
             node.post("/v1/drain")?;
-            println!("This node takes no more clients. It can be stopped.");
+            say!("This node takes no more clients. It can be stopped.");
         }
         AdminCommand::Encryption(format) => show(&node.get("/v1/encryption")?, format.format, encryption::print)?,
         AdminCommand::Indexes(format) => show(&node.get("/v1/indexes")?, format.format, indexes::print)?,
@@ -281,14 +280,14 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
         }
         AdminCommand::Log(LogArguments { command: Some(LogCommand::Recover), .. }) => {
             let done = node.post("/v1/log/recover")?;
-            println!("The log goes on at {} in generation {}.", plain(&done["position"]), done["generation"]);
+            say!("The log goes on at {} in generation {}.", plain(&done["position"]), done["generation"]);
             for host in done["lost"].as_array().into_iter().flatten() {
-                println!("Given up: {}", plain(host));
+                say!("Given up: {}", plain(host));
             }
         }
         AdminCommand::Log(LogArguments { command: Some(LogCommand::Readmit { host_id }), .. }) => {
             let done = node.post(&format!("/v1/log/readmit?host_id={host_id}"))?;
-            println!("{host_id} may come back (entry {}): start it.", plain(&done["position"]));
+            say!("{host_id} may come back (entry {}): start it.", plain(&done["position"]));
         }
         AdminCommand::CidrGroups(format) => show(&node.get("/v1/cidr_groups")?, format.format, cidr_groups::print)?,
         AdminCommand::SetCidrGroup { name, ranges } => cidr_groups::set(node, name, ranges)?,
@@ -297,7 +296,7 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
         AdminCommand::Repair(arguments) => repair::run(node, arguments)?,
         AdminCommand::AcceptLoss => {
             node.post("/v1/level/accept_loss")?;
-            println!("This node answers reads again.");
+            say!("This node answers reads again.");
         }
         AdminCommand::AcceptClocks => clocks::accept(node)?,
         AdminCommand::Remove { member, options } => {
@@ -315,7 +314,7 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
 
 fn show(answer: &Value, format: Format, print: impl FnOnce(&Value)) -> Result<()> {
     match format {
-        Format::Json => println!("{}", serde_json::to_string_pretty(answer)?),
+        Format::Json => say!("{}", serde_json::to_string_pretty(answer)?),
         Format::Table => print(answer),
     }
     Ok(())

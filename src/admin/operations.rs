@@ -80,11 +80,11 @@ fn check(report: &Value) -> Result<()> {
 }
 
 fn print(report: &Value) {
-    println!("{}: {}", plain(&report["kind"]), plain(&report["state"]));
+    say!("{}: {}", plain(&report["kind"]), plain(&report["state"]));
     if let Some(cause) = report["stalled"].as_str() {
-        println!("It cannot continue: {cause}.");
+        say!("It cannot continue: {cause}.");
     }
     for (name, value) in report["progress"].as_object().into_iter().flatten() {
-        println!("  {name}: {}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        say!("  {name}: {}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
     }
 }

@@ -1,5 +1,4 @@
 //! `starling admin repair`: repairs a node's ranges now, or shows when they were last in sync.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -100,7 +99,7 @@ fn repair(node: &Endpoint, names: &str) -> Result<()> {
         }
         Ok(())
     })?;
-    println!(
+    say!(
         "{}: all {} comparisons with live replicas found them equal.",
         counted(&begun["tables"], "table"),
         progress["comparisons"]
@@ -121,14 +120,12 @@ fn verify(node: &Endpoint, names: &str) -> Result<()> {
         Ok(())
     });
     // Also printed if some data could not be read.
-    altered.inspect(|altered| println!("{altered} places had changed without a write (the node's log names them)."));
+    altered.inspect(|altered| say!("{altered} places had changed without a write (the node's log names them)."));
     if missing > 0 {
-        println!("{missing} index entries were missing, and are written now (the node's log names the indexes).");
+        say!("{missing} index entries were missing, and are written now (the node's log names the indexes).");
     }
     if missing_in_views > 0 {
-        println!(
-            "{missing_in_views} entries of views were missing, and are written now (the node's log names the views)."
-        );
+        say!("{missing_in_views} entries of views were missing, and are written now (the node's log names the views).");
     }
     ended.map(drop)
 }
@@ -153,16 +150,24 @@ fn show_bar(done: u64, all: u64, what: &str) {
 fn print(repair: &Value) {
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
     if repair["enabled"] != true {
-        println!("anti_entropy_enabled is false: this node compares nothing.");
+        say!("anti_entropy_enabled is false: this node compares nothing.");
     }
     let ranges = repair["ranges"].as_array().map_or(&[][..], Vec::as_slice);
-    println!(
+    say!(
         "{:<32}  {:>20}  {:>20}  {:<19}  {:>10}  {:>10}  {:>10}  {:>8}  {:>8}",
-        "Table", "After token", "Up to token", "In sync (UTC)", "Sent", "Received", "Bytes", "Busy ms", "CPU ms"
+        "Table",
+        "After token",
+        "Up to token",
+        "In sync (UTC)",
+        "Sent",
+        "Received",
+        "Bytes",
+        "Busy ms",
+        "CPU ms"
     );
     for range in ranges {
         let level = text(&range["last_in_sync"]);
-        println!(
+        say!(
             "{:<32}  {:>20}  {:>20}  {:<19}  {:>10}  {:>10}  {:>10}  {:>8}  {:>8}",
             format!("{}.{}", text(&range["keyspace"]), text(&range["table"])),
             text(&range["start_token"]),
@@ -177,12 +182,16 @@ fn print(repair: &Value) {
     }
     let failures = repair["failures"].as_array().map_or(&[][..], Vec::as_slice);
     for failure in failures.iter().filter_map(Value::as_str) {
-        println!("The last comparison of {failure}");
+        say!("The last comparison of {failure}");
     }
     let comparisons = &repair["comparisons"];
-    println!(
+    say!(
         "\nRepair sessions that this node initiates: {}, of which {} are due. Since its start: {} succeeded, {} failed. \
          {} places had changed without a write.",
-        comparisons["led"], comparisons["due"], comparisons["ended"], comparisons["failed"], repair["leaves_altered"],
+        comparisons["led"],
+        comparisons["due"],
+        comparisons["ended"],
+        comparisons["failed"],
+        repair["leaves_altered"],
     );
 }

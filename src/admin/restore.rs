@@ -1,5 +1,5 @@
 //! `starling admin restore` and `verify-snapshot`.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the command's output")]
+#![allow(clippy::print_stderr, reason = "the command's output")]
 
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf, absolute};
@@ -69,7 +69,7 @@ pub fn run(node: &Endpoint, arguments: &RestoreArguments) -> Result<()> {
         }
     }
     let done = follow(node, &node.post(&format!("/v1/restore?{query}"))?)?;
-    println!(
+    say!(
         "Restored {}, {}, {}.",
         counted(&done["tables"], "table"),
         counted(&done["partitions"], "partition"),
@@ -83,7 +83,7 @@ pub fn verify(node: &Endpoint, arguments: &SourceArguments) -> Result<()> {
     let begun = node.post(&format!("/v1/snapshots/verify?{}", source_argument(node, &arguments.folder)?))?;
     let done = follow(node, &begun)?;
     let (checkpoints, tables, bytes) = (&done["checkpoints"], &done["tables"], size(&done["checked_bytes"]));
-    println!("The snapshot can be restored: {tables} tables in {checkpoints} checkpoints, {bytes} verified.");
+    say!("The snapshot can be restored: {tables} tables in {checkpoints} checkpoints, {bytes} verified.");
     Ok(())
 }
 
@@ -107,14 +107,14 @@ fn source_argument(node: &Endpoint, source: &Path) -> Result<String> {
 fn follow(node: &Endpoint, begun: &Value) -> Result<Value> {
     let is_terminal = std::io::stdout().is_terminal();
     let clear_line = || {
-        print!("{}", if is_terminal { "\r\x1b[K" } else { "" });
+        put!("{}", if is_terminal { "\r\x1b[K" } else { "" });
         std::io::stdout().flush()
     };
     let (mut notes_shown, mut was_retrying) = (0, false);
     let ended = operations::follow(node, begun, |progress| {
         clear_line()?;
         for note in progress["notes"].as_array().into_iter().flatten().skip(notes_shown) {
-            println!("{}", plain(note));
+            say!("{}", plain(note));
             notes_shown += 1;
         }
         if let Some(error) = progress["retrying"].as_str().filter(|_| !was_retrying) {
@@ -122,7 +122,7 @@ fn follow(node: &Endpoint, begun: &Value) -> Result<Value> {
         }
         was_retrying = progress["retrying"].is_string();
         if is_terminal {
-            print!("{}", status_line(progress));
+            put!("{}", status_line(progress));
         }
         Ok(std::io::stdout().flush()?)
     });

@@ -1,5 +1,4 @@
 //! The members' tokens, as `nodetool ring` prints them.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use anyhow::Result;
 use serde_json::Value;
@@ -22,10 +21,10 @@ pub fn print(ring: &Value) {
         .filter_map(|(token, node)| Some((token.as_str()?.parse().ok()?, node)))
         .collect();
     tokens.sort_unstable_by_key(|(token, _)| *token);
-    println!("{:<15}  {:<14}  {:<10}  {:<2}  {:>20}", "Address", "Datacenter", "Rack", "", "Token");
+    say!("{:<15}  {:<14}  {:<10}  {:<2}  {:>20}", "Address", "Datacenter", "Rack", "", "Token");
     for (token, node) in tokens {
         let text = |name: &str| node[name].as_str().unwrap_or_default();
-        println!(
+        say!(
             "{:<15}  {:<14}  {:<10}  {:<2}  {token:>20}",
             text("address"),
             text("datacenter"),

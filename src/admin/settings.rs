@@ -1,5 +1,4 @@
 //! The commands that show and change settings.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use anyhow::Result;
 use serde_json::Value;
@@ -18,20 +17,16 @@ pub fn list(node: &Endpoint, format: &FormatArgument) -> Result<()> {
     let sources = sources(node, &values)?;
     show(&values, format.format, |values| {
         let Some(rows) = sources["rows"].as_array() else {
-            return values
-                .as_object()
-                .into_iter()
-                .flatten()
-                .for_each(|(name, value)| println!("{name}: {}", cell(value)));
+            return values.as_object().into_iter().flatten().for_each(|(name, value)| say!("{name}: {}", cell(value)));
         };
         let mut rows = Vec::from_iter(rows);
         // The few values that were set come last, where a terminal still shows them.
         rows.sort_by_key(|row| (row["source"] != "default", cell(&row["source"])));
         for group in rows.chunk_by(|a, b| a["source"] == b["source"]) {
-            println!("# source: {}", cell(&group[0]["source"]));
-            group.iter().for_each(|row| println!("{}: {}", cell(&row["name"]), value_text(&row["value"])));
+            say!("# source: {}", cell(&group[0]["source"]));
+            group.iter().for_each(|row| say!("{}: {}", cell(&row["name"]), value_text(&row["value"])));
         }
-        sources["warning"].as_str().inspect(|warning| println!("# {warning}"));
+        sources["warning"].as_str().inspect(|warning| say!("# {warning}"));
     })
 }
 
@@ -41,7 +36,7 @@ fn value_text(value: &Value) -> String {
 
 pub fn set(node: &Endpoint, name: &str, value: &str) -> Result<()> {
     let values = node.post(&format!("/v1/settings?name={}&value={}", escaped(name), escaped(value)))?;
-    println!("{name} is {} until this node restarts.", value_text(&values[name]));
+    say!("{name} is {} until this node restarts.", value_text(&values[name]));
     warn_unless_enforced(node, name);
     Ok(())
 }
@@ -50,7 +45,7 @@ pub fn reset(node: &Endpoint, name: &str) -> Result<()> {
     let values = node.post(&format!("/v1/settings/reset?name={}", escaped(name)))?;
     let sources = sources(node, &values)?;
     for row in sources["rows"].as_array().into_iter().flatten().filter(|row| row["name"] == name) {
-        println!("{name} is {} on this node (source: {}).", value_text(&row["value"]), cell(&row["source"]));
+        say!("{name} is {} on this node (source: {}).", value_text(&row["value"]), cell(&row["source"]));
     }
     Ok(())
 }
@@ -60,11 +55,11 @@ pub fn change_cluster(node: &Endpoint, name: &str, value: Option<&str>) -> Resul
     let route = value.map_or_else(|| "/reset?".to_owned(), |value| format!("?value={}&", escaped(value)));
     let answer = node.post(&format!("/v1/settings/cluster{route}name={}", escaped(name)))?;
     match value {
-        Some(_) => println!("{name} is {} for the whole cluster.", cell(&answer["value"])),
-        None => println!("{name} is reset: each node uses its own value."),
+        Some(_) => say!("{name} is {} for the whole cluster.", cell(&answer["value"])),
+        None => say!("{name} is reset: each node uses its own value."),
     }
     if let Some(away) = answer["unconfirmed"].as_str() {
-        println!("Not reached yet: {away}. A node takes the change when it is back.");
+        say!("Not reached yet: {away}. A node takes the change when it is back.");
     }
     warn_unless_enforced(node, name);
     Ok(())
@@ -75,6 +70,6 @@ fn warn_unless_enforced(node: &Endpoint, name: &str) {
     if let Ok(sources) = node.get("/v1/settings/sources")
         && let Some(warning) = sources["warning"].as_str().filter(|warning| warning.contains(name))
     {
-        println!("Note: {warning}");
+        say!("Note: {warning}");
     }
 }

@@ -1,5 +1,5 @@
 //! `starling admin snapshot`, `snapshots` and `drop-snapshot`.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the command's output")]
+#![allow(clippy::print_stderr, reason = "the command's output")]
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -98,10 +98,10 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
         nodes.as_array().into_iter().flatten().map(|node| plain(node).to_owned()).collect()
     };
     let of = if included.is_empty() { String::new() } else { format!(" of {}", included.join(", ")) };
-    println!("Snapshot {name}{of} is kept by {}.", addresses(&taken["nodes"]).join(", "));
+    say!("Snapshot {name}{of} is kept by {}.", addresses(&taken["nodes"]).join(", "));
     let missing = addresses(&taken["missing"]);
     if !missing.is_empty() {
-        println!("These nodes are down and have no checkpoint yet: {}.", missing.join(", "));
+        say!("These nodes are down and have no checkpoint yet: {}.", missing.join(", "));
     }
     if taken["host_ids"].is_array() {
         let kept = || format!("the snapshot {name} is not complete; it is kept, and the nodes continue with it");
@@ -117,7 +117,7 @@ pub fn take(node: &Endpoint, arguments: &SnapshotArguments) -> Result<()> {
         );
     }
     if let Some(to) = &arguments.to {
-        println!("It is stored at {}/{name}.", to.trim_end_matches('/'));
+        say!("It is stored at {}/{name}.", to.trim_end_matches('/'));
     }
     if arguments.drop { drop_named(node, &name) } else { Ok(()) }
 }
@@ -191,7 +191,7 @@ pub fn drop(node: &Endpoint, arguments: &DropArguments) -> Result<()> {
 
 fn drop_named(node: &Endpoint, name: &str) -> Result<()> {
     node.post(&format!("/v1/snapshots/drop?name={}", validated_name(name)?))?;
-    println!("Snapshot {name} is dropped.");
+    say!("Snapshot {name} is dropped.");
     Ok(())
 }
 
@@ -204,10 +204,10 @@ fn validated_name(name: &str) -> Result<&str> {
 pub fn print(answer: &Value) {
     let snapshots = answer["snapshots"].as_array().map_or(&[][..], Vec::as_slice);
     if snapshots.is_empty() {
-        return println!("No snapshots are kept.");
+        return say!("No snapshots are kept.");
     }
     let (name, at, entry, of) = ("Name", "Taken (UTC)", "Entry", "Tables");
-    println!("{name:<32}  {at:<19}  {entry:<10}  {:>10}  {:>10}  {of:<24}  Stored at", "Size", "True size");
+    say!("{name:<32}  {at:<19}  {entry:<10}  {:>10}  {:>10}  {of:<24}  Stored at", "Size", "True size");
     for one in snapshots {
         let at = plain(&one["at"]).get(..19).unwrap_or("-").replace('T', " ");
         let nodes = one["stored"].as_array().map_or(0, Vec::len);
@@ -225,10 +225,10 @@ pub fn print(answer: &Value) {
         let (name, entry) = (plain(&one["name"]), plain(&one["position"]));
         let (all, own) = (size(&one["bytes"]), size(&one["exclusive_bytes"]));
         let line = format!("{name:<32}  {at:<19}  {entry:<10}  {all:>10}  {own:>10}  {of:<24}  {to}");
-        println!("{}", line.trim_end());
+        say!("{}", line.trim_end());
     }
     let silent: Vec<&str> = answer["sizes_missing"].as_array().into_iter().flatten().map(plain).collect();
     if !silent.is_empty() {
-        println!("The sizes leave out these nodes, which did not answer: {}.", silent.join(", "));
+        say!("The sizes leave out these nodes, which did not answer: {}.", silent.join(", "));
     }
 }

@@ -1,5 +1,4 @@
 //! The members, as `nodetool status` prints them.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use anyhow::Result;
 use serde_json::Value;
@@ -31,16 +30,13 @@ pub fn print(status: &Value) {
     datacenters.dedup();
     for datacenter in datacenters {
         let title = format!("Datacenter: {datacenter}");
-        println!("{title}\n{}", "=".repeat(title.len()));
-        println!("Status=Up/Down");
-        println!("|/ State=Normal/Leaving/Joining/X=excluded by a log recovery");
-        println!(
-            "--  {:<15}  {:<36}  {:>6}  {:>6}  {:<8}  {:>10}",
-            "Address", "Host ID", "Tokens", "Owns", "Rack", "Load"
-        );
+        say!("{title}\n{}", "=".repeat(title.len()));
+        say!("Status=Up/Down");
+        say!("|/ State=Normal/Leaving/Joining/X=excluded by a log recovery");
+        say!("--  {:<15}  {:<36}  {:>6}  {:>6}  {:<8}  {:>10}", "Address", "Host ID", "Tokens", "Owns", "Rack", "Load");
         for node in nodes.iter().filter(|n| n["datacenter"] == datacenter) {
             let share = ["keyspace_share", "datacenter_share", "share"].iter().find_map(|field| node[field].as_f64());
-            println!(
+            say!(
                 "{}  {:<15}  {:<36}  {:>6}  {:>5.1}%  {:<8}  {:>10}",
                 node["state"].as_str().unwrap_or("??"),
                 node["address"].as_str().unwrap_or_default(),
@@ -51,30 +47,28 @@ pub fn print(status: &Value) {
                 size(&node["load_bytes"]),
             );
         }
-        println!();
+        say!();
     }
     for node in nodes.iter().filter(|node| node["disk_full"] == true) {
-        println!(
+        say!(
             "The disk of {} is full: the node refuses writes. Enlarge its volume, drop snapshots, or TRUNCATE or DROP a table.",
             node["address"].as_str().unwrap_or_default()
         );
     }
     if status["level"] == false {
-        println!(
-            "This node may have lost the end of its log: it answers no reads until it has caught up with its peers."
-        );
+        say!("This node may have lost the end of its log: it answers no reads until it has caught up with its peers.");
     }
     if let Some(problem) = status["clock_problem"].as_str() {
-        println!("This node has a clock problem: {problem}.");
+        say!("This node has a clock problem: {problem}.");
     }
     if let Some(nodes) = status["disagreeing_clocks"].as_str() {
-        println!("Clocks disagree: {nodes}.");
+        say!("Clocks disagree: {nodes}.");
     }
     if let Some(nodes) = status["background_waits_for"].as_str() {
-        println!("Repair, purging, change streams and the builds of views may wait: {nodes}.");
+        say!("Repair, purging, change streams and the builds of views may wait: {nodes}.");
     }
     super::clocks::print_lead(status);
     if let Some(waiting_for) = status["waiting_for"].as_str() {
-        println!("This node belongs to no cluster yet: {waiting_for}");
+        say!("This node belongs to no cluster yet: {waiting_for}");
     }
 }

@@ -1,5 +1,4 @@
 //! Tables, sizes and durations for people.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
@@ -70,7 +69,7 @@ impl Column {
 
 /// Prints the rows, which are JSON objects, in aligned columns.
 pub fn print_table(columns: &[Column], rows: &[Value]) {
-    print!("{}", table(columns, rows));
+    put!("{}", table(columns, rows));
 }
 
 fn table(columns: &[Column], rows: &[Value]) -> String {
@@ -90,7 +89,7 @@ fn table(columns: &[Column], rows: &[Value]) -> String {
 /// Prints some fields of one JSON object, each on a line.
 pub fn print_fields(columns: &[Column], row: &Value) {
     let width = columns.iter().map(|column| column.title.len()).max().unwrap_or(0);
-    columns.iter().for_each(|column| println!("{:<width$} : {}", column.title, (column.format)(&row[column.key])));
+    columns.iter().for_each(|column| say!("{:<width$} : {}", column.title, (column.format)(&row[column.key])));
 }
 
 #[test]

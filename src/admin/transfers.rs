@@ -1,5 +1,4 @@
 //! What is copied to a node, and when it will be there.
-#![allow(clippy::print_stdout, reason = "the command's output")]
 
 use serde_json::Value;
 
@@ -9,14 +8,14 @@ pub fn print(answer: &Value) {
     let transfers = answer["transfers"].as_array().map_or(&[][..], Vec::as_slice);
     let moving = answer["ranges_moving"].as_u64().unwrap_or_default();
     if transfers.is_empty() {
-        println!("Nothing is copied to this node. In the whole cluster {moving} ranges are changing their replicas.");
+        say!("Nothing is copied to this node. In the whole cluster {moving} ranges are changing their replicas.");
         return;
     }
-    println!("{:<32}  {:>6}  {:>10}  {:>12}  {:>9}  {:>11}  From", "Table", "Done", "Size", "Rate", "Left", "Ranges");
+    say!("{:<32}  {:>6}  {:>10}  {:>12}  {:>9}  {:>11}  From", "Table", "Done", "Size", "Rate", "Left", "Ranges");
     for one in transfers {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let sources = one["sources"].as_array().into_iter().flatten().map(text);
-        println!(
+        say!(
             "{:<32}  {:>5.1}%  {:>10}  {:>10}/s  {:>9}  {:>5} of {:<2}  {}",
             format!("{}.{}", text(&one["keyspace"]), text(&one["table"])),
             one["percent_done"].as_f64().unwrap_or_default(),
@@ -28,7 +27,7 @@ pub fn print(answer: &Value) {
             sources.collect::<Vec<_>>().join(", "),
         );
     }
-    println!("\nWhat is copied is compared with its source, and then counts as complete.");
+    say!("\nWhat is copied is compared with its source, and then counts as complete.");
 }
 
 /// The rate and the time left of all nodes, from `/v1/cluster/transfers`. `None` while no table is being copied.

@@ -1,6 +1,7 @@
 //! nodetool's verbs and flags, and the virtual tables and warnings that go with them.
 
-use std::process::Command;
+use std::fs::File;
+use std::process::{Command, Stdio};
 
 use super::{Client, admin_json, admin_text, settings_file};
 use crate::harness::{Cluster, admin_ok, admin_refused, program, wait_until};
@@ -146,4 +147,23 @@ fn size_estimates_are_filled_and_wasteful_reads_warn_the_client() {
     assert!(warnings("c0").contains("Read 1 live rows and 100 tombstones of shop.orders"), "{}", warnings("c0"));
     assert!(warnings("large").contains("partition_size_warn_threshold"), "{}", warnings("large"));
     assert_eq!(warnings("c1"), "");
+}
+
+#[test]
+fn commands_do_not_panic_if_their_output_cannot_be_written() {
+    let cluster = Cluster::of("verbs-output", 1);
+    let address = cluster.address(0).to_string();
+    let admin = ["admin", "--host", &address, "status"];
+    let bench = ["bench", "--host", &address, "--keys", "1000", "--warmup", "0", "--duration", "1"];
+    for (arguments, code_for_closed_pipe) in [(&admin[..], 141), (&bench[..], 0)] {
+        let run = |stdout: Stdio| {
+            let ended = Command::new(program()).args(arguments).stdout(stdout).output().unwrap();
+            (ended.status.code(), String::from_utf8(ended.stderr).unwrap())
+        };
+        let (_, closed_pipe) = std::io::pipe().unwrap();
+        let (code, errors) = run(closed_pipe.into());
+        assert_eq!(code, Some(code_for_closed_pipe), "{arguments:?}: {errors}");
+        let (code, errors) = run(File::create("/dev/full").unwrap().into());
+        assert!(code == Some(1) && errors.contains("cannot write the output"), "{arguments:?}: {code:?} {errors}");
+    }
 }

@@ -37,8 +37,7 @@ impl CompareArgs {
 /// A file cannot be read, or does not tell how its run scatters.
 pub fn run(args: &CompareArgs) -> Result<()> {
     let read = |paths: &[PathBuf]| paths.iter().map(|path| Results::read(path)).collect::<Result<Vec<_>>>();
-    print!("{}", compare(&read(&args.before)?, &read(&args.after)?)?);
-    Ok(())
+    crate::output::print(&compare(&read(&args.before)?, &read(&args.after)?)?)
 }
 
 fn compare(before: &[Results], after: &[Results]) -> Result<String> {

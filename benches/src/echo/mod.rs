@@ -48,7 +48,7 @@ pub fn run(args: &EchoArgs) -> Result<()> {
     runtime.block_on(async {
         let listener =
             TcpListener::bind(args.listen).await.with_context(|| format!("cannot listen on {}", args.listen))?;
-        println!("ready cql={}", listener.local_addr()?);
+        crate::output::print(&format!("ready cql={}\n", listener.local_addr()?))?;
         serve(listener, args).await
     })
 }

@@ -136,7 +136,7 @@ pub fn run(args: &EngineArgs) -> Result<()> {
     let folder = tempfile::Builder::new().prefix("starling-bench-engine-").tempdir_in(&parent);
     let folder = folder.with_context(|| format!("cannot create a directory in {}", parent.display()))?;
     let figures = measure(args, folder.path())?;
-    println!("{}", line(args, &figures));
+    crate::output::print(&format!("{}\n", line(args, &figures)))?;
     if let Some(path) = &args.json {
         let text = serde_json::to_string_pretty(&figures)?;
         std::fs::write(path, text + "\n").with_context(|| format!("{} cannot be written", path.display()))?;

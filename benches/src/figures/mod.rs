@@ -82,7 +82,7 @@ pub fn run(args: &FiguresArgs) -> Result<()> {
     for sync in modes {
         rows.extend(of_mode(args, folder.path(), &setup, sync)?);
     }
-    print!("{}", table::markdown(&rows));
+    crate::output::print(&table::markdown(&rows))?;
     if let Some(path) = &args.json {
         let text = serde_json::to_string_pretty(&table::json(&rows))?;
         std::fs::write(path, text + "\n").with_context(|| format!("{} cannot be written", path.display()))?;

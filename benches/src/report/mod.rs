@@ -68,7 +68,7 @@ impl Report<'_> {
     /// # Errors
     /// A file cannot be written.
     pub fn publish(&self) -> Result<()> {
-        print!("{}", self.table());
+        crate::output::print(&self.table())?;
         if let Some(path) = &self.args.json {
             write(path, &(serde_json::to_string_pretty(&self.json())? + "\n"))?;
         }

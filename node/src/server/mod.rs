@@ -118,10 +118,9 @@ async fn until_ended(node: &Running, has_name: bool) -> Result<()> {
 }
 
 /// Prints the ready line, the only output on standard output.
-#[allow(clippy::print_stdout, reason = "the ready line is the interface to whoever started the node")]
 fn print_line(line: &str) {
     use std::io::Write;
-    println!("{line}");
+    let mut stdout = std::io::stdout();
     // An error means that nobody reads the output, which is no reason to stop.
-    let _ = std::io::stdout().flush();
+    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
 }

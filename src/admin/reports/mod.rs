@@ -1,6 +1,6 @@
 //! The commands that report on tables, requests, clients and jobs. They ask every node, because each node counts only the requests that
 //! it coordinates and the data that it stores.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the command's output")]
+#![allow(clippy::print_stderr, reason = "the command's output")]
 
 mod jobs;
 mod materialized_views;
@@ -177,14 +177,14 @@ impl Report {
         self.rows.iter_mut().filter_map(Value::as_object_mut).for_each(|row| drop(row.remove("now")));
         show(&json!({ "rows": self.rows, "unanswered": self.unanswered }), format, |_| {
             if all == 0 {
-                return println!("{if_empty}");
+                return say!("{if_empty}");
             }
             print_table(columns, &self.rows);
             if all > self.rows.len() {
-                println!("... and {} more. --top {all} prints all.", all - self.rows.len());
+                say!("... and {} more. --top {all} prints all.", all - self.rows.len());
             }
             if !note.is_empty() {
-                println!("\n{note}");
+                say!("\n{note}");
             }
         })?;
         for node in &self.unanswered {

@@ -55,15 +55,11 @@ pub(super) fn list(node: &Endpoint, selection: &Selection) -> Result<()> {
     let all = json!({ "streams": streams.rows, "groups": groups.rows, "unanswered": streams.unanswered });
     show(&all, selection.output.format.format, |_| {
         if streams.rows.is_empty() {
-            return println!("No table has a change stream. ALTER TABLE ... WITH cdc = true starts one.");
+            return say!("No table has a change stream. ALTER TABLE ... WITH cdc = true starts one.");
         }
         print_table(&STREAMS, &streams.rows);
-        println!();
-        if groups.rows.is_empty() {
-            println!("There are no consumer groups.")
-        } else {
-            print_table(&GROUPS, &groups.rows)
-        }
+        say!();
+        if groups.rows.is_empty() { say!("There are no consumer groups.") } else { print_table(&GROUPS, &groups.rows) }
     })?;
     for node in &streams.unanswered {
         eprintln!("The figures of {} are missing: {}.", plain(&node["node"]), plain(&node["error"]));
