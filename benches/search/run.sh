@@ -3,7 +3,8 @@
 # Usage: [PYTHON=python3] [EMBEDDINGS=FILE] [NETWORK=127.0.88] benches/search/run.sh STARLING PART [ADDRESS PID]
 #   rounds    round trips of a scan of a small table, on 3, 12 and 30 nodes
 #   planner   queries by index, against the other order of their predicates and against a table without indexes
-#   views     writes and lookups with materialized views, beside the Cassandra node with this ADDRESS and PID
+#   views     writes and lookups with materialized views, beside the Cassandra node with this ADDRESS and PID,
+#             which needs `materialized_views_enabled: true`
 #   churn     the entries and the lookups of a view whose keys change all the time
 #   recall    recall on real embeddings with the approximate path forced on, before and after half of them are replaced
 #   vectors   200,000 vectors: loading, filters, exact search, and other reads meanwhile
