@@ -1,5 +1,6 @@
 //! `ORDER BY body BM25 OF ...`: checks and binds the ranking by words.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -39,6 +40,13 @@ pub(crate) struct WordQuery {
     /// `None` until the replicas have sent their statistics.
     formula: Option<Bm25>,
 }
+
+// Released public types contain `WordOrder` and `WordQuery`, and have to stay unwind safe. Their `terms` never change,
+// so a panic cannot leave them half written.
+impl UnwindSafe for WordOrder {}
+impl RefUnwindSafe for WordOrder {}
+impl UnwindSafe for WordQuery {}
+impl RefUnwindSafe for WordQuery {}
 
 impl WordOrder {
     pub fn prepare(terms: &mut Terms<'_>, column: &ast::Identifier, text: &ast::Term) -> Result<WordOrder, CqlError> {
