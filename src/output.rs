@@ -4,10 +4,10 @@ use std::fmt::Arguments;
 use std::io::{ErrorKind, Write};
 use std::process::exit;
 
-/// What a shell reports for a program that SIGPIPE has ended.
+/// The usual exit code of a program that SIGPIPE has ended.
 const CLOSED_PIPE_EXIT_CODE: i32 = 141;
 
-/// Like `print!`.
+/// Like `print!`, and flushes the output.
 macro_rules! put {
     ($($argument:tt)*) => {
         $crate::output::write(format_args!($($argument)*))

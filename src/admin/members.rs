@@ -1,6 +1,6 @@
 //! `starling admin remove` and `decommission`: lets a member leave, and waits until it has.
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -112,7 +112,7 @@ fn follow(node: &Endpoint, begun: &Value) -> Result<String> {
             put!("\r\x1b[K{} ranges are still to be moved{outlook}", progress["ranges_moving"]);
             shown_at = Some(std::time::Instant::now());
         }
-        Ok(std::io::stdout().flush()?)
+        Ok(())
     });
     if is_terminal {
         say!();

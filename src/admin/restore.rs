@@ -1,7 +1,7 @@
 //! `starling admin restore` and `verify-snapshot`.
 #![allow(clippy::print_stderr, reason = "the command's output")]
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf, absolute};
 
 use anyhow::Result;
@@ -106,13 +106,10 @@ fn source_argument(node: &Endpoint, source: &Path) -> Result<String> {
 /// Waits for the operation, and prints its notes as they appear. On a terminal it also shows the progress.
 fn follow(node: &Endpoint, begun: &Value) -> Result<Value> {
     let is_terminal = std::io::stdout().is_terminal();
-    let clear_line = || {
-        put!("{}", if is_terminal { "\r\x1b[K" } else { "" });
-        std::io::stdout().flush()
-    };
+    let clear_line = || put!("{}", if is_terminal { "\r\x1b[K" } else { "" });
     let (mut notes_shown, mut was_retrying) = (0, false);
     let ended = operations::follow(node, begun, |progress| {
-        clear_line()?;
+        clear_line();
         for note in progress["notes"].as_array().into_iter().flatten().skip(notes_shown) {
             say!("{}", plain(note));
             notes_shown += 1;
@@ -124,9 +121,9 @@ fn follow(node: &Endpoint, begun: &Value) -> Result<Value> {
         if is_terminal {
             put!("{}", status_line(progress));
         }
-        Ok(std::io::stdout().flush()?)
+        Ok(())
     });
-    clear_line()?;
+    clear_line();
     ended
 }
 
