@@ -100,7 +100,7 @@ else
     timed "join, second" join_second
     timed "first repair" repair_second
     if [ "${cases[*]}" = second ]; then
-        admin 2 repair --verify
+        "$starling" admin --host "$network.2" repair --verify
         exit
     fi
     start 3
