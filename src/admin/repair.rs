@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::control::Tables;
-use super::text::counted;
+use super::text::{counted, size};
 use super::{Endpoint, Format, operations, show};
 
 /// While no repair session ends, the known reasons are printed at this interval.
@@ -66,19 +66,25 @@ pub fn run(node: &Endpoint, arguments: &RepairArguments) -> Result<()> {
             "Datacenters, hosts and tokens do not limit a repair: it includes all of this node's ranges and their replicas."
         );
     }
-    for names in arguments.tables.queries() {
+    // A table may be repaired before its turn, in the background or because of a verification. So all counters are read first.
+    let queries = arguments.tables.queries();
+    let before = queries.iter().map(|names| node.get(&format!("/v1/repair/progress?since_us=0&{names}")));
+    for (names, before) in queries.iter().zip(before.collect::<Result<Vec<Value>>>()?) {
         if arguments.verify {
-            verify(node, &names)?;
+            verify(node, names)?;
         }
-        repair(node, &names)?;
+        repair(node, names, &before)?;
     }
     Ok(())
 }
 
-fn repair(node: &Endpoint, names: &str) -> Result<()> {
+/// `before` is the progress at the start of the command.
+fn repair(node: &Endpoint, names: &str, before: &Value) -> Result<()> {
     let begun = node.post(&format!("/v1/repair?{names}"))?;
     let (mut best, mut moved_at, mut explained_at) = (0, Instant::now(), Instant::now());
-    let progress = operations::follow(node, &begun, |progress| {
+    let mut bytes = 0;
+    let ended = operations::follow(node, &begun, |progress| {
+        bytes = repaired_bytes(before, progress);
         let (done, all) = (count(progress, "done"), count(progress, "comparisons"));
         show_bar(done, all, "comparisons");
         if done != best {
@@ -98,13 +104,26 @@ fn repair(node: &Endpoint, names: &str) -> Result<()> {
             );
         }
         Ok(())
-    })?;
+    });
+    let exchanged = (bytes > 0).then(|| format!("exchanged {} of rows that differed", size(&bytes.into())));
+    if let (Err(_), Some(exchanged)) = (&ended, &exchanged) {
+        say!("The replicas have {exchanged}.");
+    }
+    let progress = ended?;
+    let repaired = exchanged.map(|exchanged| format!(" after they had {exchanged}")).unwrap_or_default();
     say!(
-        "{}: all {} comparisons with live replicas found them equal.",
+        "{}: all {} comparisons with live replicas found them equal{repaired}.",
         counted(&begun["tables"], "table"),
         progress["comparisons"]
     );
     Ok(())
+}
+
+/// The size of the rows that repair has sent or received between two reports of the progress. Tables may have been dropped in between.
+fn repaired_bytes(before: &Value, now: &Value) -> u64 {
+    let (before, now) = (&before["repaired_bytes"], &now["repaired_bytes"]);
+    let tables = now.as_object().into_iter().flat_map(|tables| tables.keys());
+    tables.map(|table| count(now, table).saturating_sub(count(before, table))).sum()
 }
 
 /// Has the node hash all its data again, and waits for the result.
@@ -194,4 +213,11 @@ fn print(repair: &Value) {
         comparisons["failed"],
         repair["leaves_altered"],
     );
+}
+
+#[test]
+fn a_dropped_table_does_not_hide_the_repaired_rows_of_another_table() {
+    let before = serde_json::json!({ "repaired_bytes": { "1024": 900, "1025": 10 } });
+    let now = serde_json::json!({ "repaired_bytes": { "1025": 30, "1026": 5 } });
+    assert_eq!(repaired_bytes(&before, &now), 25);
 }

@@ -8,7 +8,7 @@ use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
 use starling_storage::engine::{Batch, Direction, Durability, Engine, Space};
 
 use super::replicas::{Replicas, value};
-use crate::harness::{Exposition, Recording, program, wait_until};
+use crate::harness::{Exposition, Node, Recording, admin_ok, program, wait_until};
 
 /// The table's number: the first that users make.
 const TABLE: u32 = 1_024;
@@ -69,6 +69,26 @@ fn verifying_finds_it() {
     recording.check("altered::verifying_finds_it");
     replicas.compare();
     is_mended(&mut replicas, key);
+}
+
+#[test]
+fn the_command_reports_repaired_rows_on_the_initiator_and_on_the_responder() {
+    let mut replicas = Replicas::new("repair-reported", &[]);
+    replicas.write(&(0..300).collect::<Vec<_>>(), Some(0), All);
+    for index in 0..2 {
+        let node = replicas.cluster.address(index);
+        // The first verification stores the hashes that the second one checks.
+        let said = admin_ok(node, &["repair", "--verify", "sync"]);
+        assert!(said.contains("found them equal."), "{said}");
+        replicas.cluster.node(index).stop();
+        alter(&replicas.cluster.nodes()[index].data_dir);
+        replicas.cluster.node(index).start();
+        let is_up = |node: &Node| Exposition::of(node.address).value("starling_members_alive") == Some(2.0);
+        wait_until("both nodes see each other", || replicas.cluster.nodes().iter().all(is_up));
+        replicas.compare();
+        let said = admin_ok(node, &["repair", "--verify", "sync"]);
+        assert!(said.contains("after they had exchanged") && said.contains(" B of rows that differed."), "{said}");
+    }
 }
 
 #[test]

@@ -102,6 +102,12 @@ impl AntiEntropy {
         self.shared.repairs.repair_progress(asked_us, which)
     }
 
+    /// The size of the rows of a table that repair has sent or received since this node started, in sessions of either side.
+    #[doc(hidden)]
+    pub fn repaired_bytes(&self, table: TableRef) -> u64 {
+        self.shared.repairs.repaired_bytes(table)
+    }
+
     /// Queues these tables for verification: this node hashes all their rows again and checks the Merkle trees. For a
     /// materialized view it also looks for missing entries.
     pub fn verify_now(&self, which: impl Fn(TableRef) -> bool) {

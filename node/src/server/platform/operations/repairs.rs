@@ -139,6 +139,12 @@ pub(crate) fn failures(node: &Node, status: &AntiEntropyStatus, tables: &[TableR
     said.collect()
 }
 
+/// The size of the rows that repair has sent or received since the node started, by the table's id. Tables without such rows are left out.
+fn repaired_bytes(node: &Node, tables: &[TableRef]) -> Value {
+    let sizes = tables.iter().map(|table| (table.id.0.to_string(), node.anti_entropy.repaired_bytes(*table)));
+    sizes.filter(|(_, bytes)| *bytes > 0).collect()
+}
+
 /// Progress of the comparisons that were requested at `since_us`.
 ///
 /// # Errors
@@ -159,6 +165,7 @@ pub fn progress(node: &Node, wanted: &RepairRequest, since_us: u64) -> Result<Va
         "done": done,
         "comparisons": all,
         "failures": failures(node, &status, &tables),
+        "repaired_bytes": repaired_bytes(node, &tables),
         "verifying": status.verifying,
         "rows_verified": value(&figures.rows_verified),
         "leaves_altered": value(&figures.leaves_altered),

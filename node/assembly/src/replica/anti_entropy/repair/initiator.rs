@@ -101,12 +101,12 @@ fn finish(tick: &Tick, session: &Session, end: SessionEnd, now_us: u64) {
     let Tick { context, shared, metrics, .. } = *tick;
     report(tick, session, &end);
     let (pair, table) = (session.pair, session.pair.table);
-    let mut total = SyncStats::default();
+    let total = session.protocol.as_ref().map(SyncSession::stats).unwrap_or_default();
+    shared.repairs.count_repaired(table, total.row_bytes);
     let mut records = shared.repairs.records.lock();
     for (start, stats) in session.protocol.iter().flat_map(SyncSession::ranges) {
         let range = records.ranges.entry((table, start.clone())).or_default();
         range.exchanged = range.exchanged.plus(stats);
-        total = total.plus(stats);
     }
     metrics.rows_sent.fetch_add(total.rows_sent, Ordering::Relaxed);
     metrics.rows_received.fetch_add(total.rows_received, Ordering::Relaxed);

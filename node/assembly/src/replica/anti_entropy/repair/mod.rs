@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use starling_cluster::LogPosition;
 use starling_repair::schedule::{ComparisonSchedule, Pair, ScheduleSettings};
 use starling_repair::sync::SyncStats;
-use starling_storage::model::TableRef;
+use starling_storage::model::{TableId, TableRef};
 
 use super::Effort;
 use crate::shared::context::Context;
@@ -51,6 +51,8 @@ struct Records {
     pairs: BTreeMap<Pair, PairStatus>,
     /// The cost of repair, by table and start of the range.
     ranges: BTreeMap<(TableRef, Bytes), RangeMetrics>,
+    /// Size of the rows that were sent or received because the replicas differed, whichever side initiated the session.
+    repaired_bytes: BTreeMap<TableId, u64>,
     /// The unfinished repairs that an operator requested.
     manual: BTreeMap<TableRef, ManualRepair>,
 }
@@ -82,7 +84,13 @@ impl SharedRepairState {
     pub fn new(context: Arc<Context>) -> Self {
         let interval_us = context.config.settings.anti_entropy_interval.ms * 1_000;
         let schedule = ComparisonSchedule::new(ScheduleSettings { interval_us, retry_us: 1_000_000 });
-        let records = Records { schedule, pairs: BTreeMap::new(), ranges: BTreeMap::new(), manual: BTreeMap::new() };
+        let records = Records {
+            schedule,
+            pairs: BTreeMap::new(),
+            ranges: BTreeMap::new(),
+            repaired_bytes: BTreeMap::new(),
+            manual: BTreeMap::new(),
+        };
         let started_us = context.now().us;
         SharedRepairState { context, started_us, records: Mutex::new(records), mismatched: Mutex::default() }
     }
@@ -96,6 +104,13 @@ impl SharedRepairState {
     /// Makes the regular sessions of a table due now.
     pub fn make_due(&self, now_us: u64, table: TableRef) {
         self.records.lock().schedule.bring_forward(now_us, u64::MAX, |pair| pair.table == table);
+    }
+
+    /// Counts rows that a session of either side has sent or received.
+    fn count_repaired(&self, table: TableRef, bytes: u64) {
+        if bytes > 0 {
+            *self.records.lock().repaired_bytes.entry(table.id).or_default() += bytes;
+        }
     }
 
     /// Adds time to the metrics of the range that begins at `start`.

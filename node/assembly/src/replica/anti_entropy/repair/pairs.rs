@@ -57,6 +57,7 @@ impl SharedRepairState {
         });
         records.pairs = pairs;
         records.ranges.retain(|(table, _), _| store.check_table(*table).is_ok());
+        records.repaired_bytes.retain(|id, _| cluster.table(*id).is_some());
     }
 
     /// Records that a pair was in sync `age_ms` ago. The result is ignored if the last change of the pair's replicas is

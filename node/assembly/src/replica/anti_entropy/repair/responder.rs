@@ -56,7 +56,11 @@ pub(crate) fn compare(
         // This node has taken back a horizon that was in the future.
         return Ok(Some(SyncAnswer::Refused(ReplicaFailure::Behind)));
     }
-    match answer_peer(&context.store, scope, from, request) {
+    let reply = answer_peer(&context.store, scope, from, request);
+    if let Ok(reply) = &reply {
+        shared.repairs.count_repaired(scope.table, request.row_bytes() + reply.answer.row_bytes());
+    }
+    match reply {
         Ok(reply) if reply.apply.is_empty() => {
             tick.bytes += reply.answer.row_bytes();
             Ok(Some(SyncAnswer::Compared(reply.answer)))

@@ -82,6 +82,10 @@ impl SharedRepairState {
         progress
     }
 
+    pub fn repaired_bytes(&self, table: TableRef) -> u64 {
+        self.records.lock().repaired_bytes.get(&table.id).copied().unwrap_or_default()
+    }
+
     /// Number of pairs of these tables whose session was due at `at_us` and has not ended, and whose peer is alive.
     pub fn count_due(&self, at_us: u64, which: impl Fn(TableRef) -> bool) -> usize {
         let Some(cluster) = self.context.cluster_state() else { return 0 };
