@@ -169,6 +169,39 @@ fn views_and_indexes_are_ready_at_the_end_unless_a_replica_is_down() {
 }
 
 #[test]
+fn a_restore_that_is_killed_during_the_builds_resumes_without_writing_rows() {
+    let mut cluster = Cluster::of("restore-builds", 1);
+    let address = cluster.address(0);
+    fill(address, "k", 1, 3_000, 1_000);
+    let view = "SELECT k, v FROM k.t WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)";
+    run(address, [format!("CREATE MATERIALIZED VIEW k.by_v AS {view}")]);
+    admin_ok(address, &["snapshot", "--name", "nightly", "k"]);
+    let restore = ["restore", "nightly", "k", "--into", "copy"];
+    let mut interrupt = || {
+        // The throttle holds up the build of the view, until the restart.
+        admin_ok(address, &["set", "anti_entropy_throttle", "64KiB"]);
+        let command = start_admin(&cluster, address, &restore);
+        wait_until("the rows are written", || {
+            get(address, "/v1/restore")["stage"]["name"] == "building indexes and views"
+        });
+        cluster.node(0).kill_and_restart();
+        assert!(!command.end().success);
+    };
+
+    interrupt();
+    run(address, ["TRUNCATE copy.t"]);
+    assert!(admin_refused(address, &restore).contains("copy.t already exists"));
+    run(address, ["DROP KEYSPACE copy"]);
+
+    interrupt();
+    run(address, ["DELETE FROM copy.t WHERE k = 7"]);
+    let said = admin_ok(address, &restore);
+    assert!(said.contains("no rows are written now") && said.contains("1 table, 3000 partitions"), "{said}");
+    assert_eq!(keys(address, "copy.by_v").len(), 2_999);
+    assert!(admin_refused(address, &restore).contains("copy.t already exists"));
+}
+
+#[test]
 fn a_snapshot_does_not_expire_while_it_is_being_restored() {
     let mut cluster = Cluster::of("restore-lease", 3);
     let all = [0, 1, 2].map(|index| cluster.address(index));

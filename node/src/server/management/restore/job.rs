@@ -146,6 +146,9 @@ impl Job {
     ) -> Result<(), String> {
         let now = self.metadata()?;
         let (mut record, is_resumed) = self.record(&backup, &now).await?;
+        if let Some(filled) = record.filled.clone() {
+            return self.resume_builds(crew, (&backup, &selection), &filled, record).await;
+        }
         let log = match self.request.until {
             Some(until) => Some((self.open_log(&backup.metadata, &selection, changes).await?, until)),
             None => self.check_obstacles(&selection, record.uuid, None).map(|()| None)?,
@@ -190,8 +193,7 @@ impl Job {
             progress.checkpoints = backup.checkpoints();
             progress.missing = backup.missing().iter().map(ToString::to_string).collect();
         });
-        let (node, store, saved) = (self.node.clone(), self.world.store.clone(), record.clone());
-        on_thread(move || saved.save(&store).and_then(|()| super::announce_unfinished(&node, &store))).await??;
+        self.save(record.clone()).await?;
         let written = self.write(Verified { backup, stores, crew, survey, rewind }, &selection, record).await;
         if written.is_err() {
             let (node, store) = (self.node.clone(), self.world.store.clone());
@@ -199,6 +201,11 @@ impl Job {
             announced.unwrap_or_else(|error| tracing::error!("{error}"));
         }
         written.map_err(|error| format!("{error}. Run the same command again to resume the restore"))
+    }
+
+    pub async fn save(&self, record: Unfinished) -> Result<(), String> {
+        let (node, store) = (self.node.clone(), self.world.store.clone());
+        on_thread(move || record.save(&store).and_then(|()| super::announce_unfinished(&node, &store))).await?
     }
 
     pub fn metadata(&self) -> Result<Arc<Metadata>, String> {
@@ -221,8 +228,11 @@ impl Job {
             backup.id().map_or_else(|| format!("{} {}", saved.cluster_id, saved.position), ToString::to_string);
         let (store, request) = (self.world.store.clone(), self.request.key());
         let began_s = self.node.clock().now_us().unsigned_abs() / 1_000_000;
-        let is_same =
-            |one: &Unfinished| one.request == request && one.snapshot == snapshot && one.has_tables_in(&now.schema);
+        let can_resume = |one: &Unfinished| match &one.filled {
+            Some(filled) => self.request.undo.is_empty() && filled.tables_in(&now.schema).is_some(),
+            None => one.has_tables_in(&now.schema),
+        };
+        let is_same = |one: &Unfinished| one.request == request && one.snapshot == snapshot && can_resume(one);
         let earlier = on_thread(move || Unfinished::all(&store)).await??.into_iter().rfind(is_same);
         let is_resumed = earlier.is_some();
         let record =

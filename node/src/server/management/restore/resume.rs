@@ -1,6 +1,7 @@
 //! Records how far each restore has come, so that the same request can continue it after a failure or a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +41,28 @@ pub(super) struct Unfinished {
     /// The damage that surveys have found, by the checkpoint's fingerprint. A resumed survey does not read the restored ranges again.
     #[serde(default)]
     pub damage: BTreeMap<String, String>,
+    /// Set once the restore only waits for indexes and views. A resumed restore then writes no rows, because the tables may be in use.
+    #[serde(default)]
+    pub filled: Option<Filled>,
+}
+
+/// The result of a restore that has written all its rows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Filled {
+    /// The incarnation of each created table, by its id.
+    pub tables: BTreeMap<u32, u32>,
+    pub partitions: u64,
+    pub bytes: u64,
+}
+
+impl Filled {
+    /// The created tables; `None` if one of them has been dropped or truncated.
+    pub fn tables_in(&self, schema: &Schema) -> Option<Vec<Arc<Table>>> {
+        let find = |(id, incarnation): (&u32, &u32)| {
+            schema.table_by_id(TableId(*id)).filter(|table| table.table.incarnation == *incarnation).cloned()
+        };
+        self.tables.iter().map(find).collect()
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -96,11 +119,15 @@ pub fn announce_unfinished(node: &Node, store: &Store) -> Result<(), String> {
 }
 
 impl Unfinished {
-    /// `None` for a record of release 4, which lacks its start. It would stop all purging of its tables.
+    /// `None` if all rows are written. Also `None` for a record of release 4, which lacks its start, and would stop all purging of its tables.
     fn announcement(&self) -> Option<UnfinishedRestore> {
         let done = self.tables.iter().filter(|(_, table)| table.is_done && table.has_logged_parts && !self.is_timed);
         let filled = done.map(|(id, table)| TableRef { id: TableId(*id), incarnation: table.incarnation }).collect();
-        (self.began_s > 0).then_some(UnfinishedRestore { uuid: self.uuid, began_s: self.began_s, filled })
+        (self.began_s > 0 && self.filled.is_none()).then_some(UnfinishedRestore {
+            uuid: self.uuid,
+            began_s: self.began_s,
+            filled,
+        })
     }
 
     pub fn all(store: &Store) -> Result<Vec<Unfinished>, String> {

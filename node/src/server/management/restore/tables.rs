@@ -12,7 +12,7 @@ use super::backup::Backup;
 use super::job::Job;
 use super::new_partitions::NewPartitions;
 use super::parallel::{Crew, Survey};
-use super::resume::Unfinished;
+use super::resume::{Filled, Unfinished};
 use super::until::Rewind;
 use super::writer::Writer;
 use super::{Failures, TablePair, roles};
@@ -50,21 +50,51 @@ impl Job {
         if self.request.has_roles {
             self.add_roles(selection, &saved).await?;
         }
-        // The builds go on without this restore. Resuming it now would replay changes into a table that is in use.
-        let (node, store, finished) = (self.node.clone(), self.world.store.clone(), record.clone());
-        on_thread(move || finished.forget(&store).and_then(|()| super::announce_unfinished(&node, &store))).await??;
-        let built = Vec::from_iter(
-            tables
-                .iter()
-                .filter(|(source, _)| !source.indexes.is_empty() || !source.views.is_empty())
-                .map(|(_, target)| target),
-        );
-        if let Some(crew) = crew.filter(|_| !built.is_empty()) {
-            let bytes = built.iter().map(|target| record.progress_of(target).bytes).sum();
-            crew.await_builds(built.iter().map(|target| target.table.id.0).collect(), self.metadata()?.position, bytes)
-                .await;
+        let (progress, targets) = (self.tracker.get(), Vec::from_iter(tables.into_iter().map(|(_, target)| target)));
+        let tables = targets.iter().map(|target| (target.table.id.0, target.table.incarnation)).collect();
+        record.filled = Some(Filled { tables, partitions: progress.partitions, bytes: progress.bytes });
+        self.await_builds(crew, &targets, record).await
+    }
+
+    /// Continues a restore that was interrupted after it had written all rows.
+    pub async fn resume_builds(
+        &self,
+        crew: Option<Arc<Crew>>,
+        (backup, selection): (&Backup, &Selection),
+        filled: &Filled,
+        record: Unfinished,
+    ) -> Result<(), String> {
+        let targets = filled.tables_in(&self.metadata()?.schema).ok_or("a restored table was dropped or truncated")?;
+        self.tracker
+            .note("An interrupted run of this restore has written all rows, so no rows are written now.".into());
+        self.tracker.update(|progress| {
+            (progress.tables, progress.tables_done) = (targets.len(), targets.len());
+            (progress.partitions, progress.bytes) = (filled.partitions, filled.bytes);
+            progress.names = targets.iter().map(|table| format!("{}.{}", table.keyspace, table.name)).collect();
+        });
+        if self.request.has_roles {
+            self.add_roles(selection, &backup.metadata).await?;
         }
-        Ok(())
+        self.await_builds(crew, &targets, record).await
+    }
+
+    /// Waits for the indexes and views of the filled tables, and then forgets the restore. The builds would also go on without it.
+    async fn await_builds(
+        &self,
+        crew: Option<Arc<Crew>>,
+        targets: &[Arc<Table>],
+        record: Unfinished,
+    ) -> Result<(), String> {
+        let now = self.metadata()?;
+        let targets = targets.iter().filter_map(|target| now.schema.table_by_id(target.table.id));
+        let built = Vec::from_iter(targets.filter(|table| !table.indexes.is_empty() || !table.views.is_empty()));
+        if let Some(crew) = crew.filter(|_| !built.is_empty()) {
+            self.save(record.clone()).await?;
+            let bytes = built.iter().map(|table| record.progress_of(table).bytes).sum();
+            crew.await_builds(built.iter().map(|table| table.table.id.0).collect(), now.position, bytes).await;
+        }
+        let (node, store) = (self.node.clone(), self.world.store.clone());
+        on_thread(move || record.forget(&store).and_then(|()| super::announce_unfinished(&node, &store))).await?
     }
 
     async fn create(&self, selection: &Selection, has_views: bool, uuid: Uuid) -> Result<Vec<TablePair>, String> {
