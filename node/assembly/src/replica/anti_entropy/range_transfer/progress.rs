@@ -83,7 +83,23 @@ struct TableProgress {
     /// When the table's first block was requested.
     began_us: u64,
     bytes: u64,
+    /// When the last block of the full copy arrived.
     last_block_us: u64,
+}
+
+impl TableProgress {
+    fn count_block(&mut self, summary: RangeSummary, bytes: u64, [sent_us, now_us]: [u64; 2]) {
+        let before = std::mem::replace(&mut self.summary, summary);
+        self.copied_tokens += (before.tokens_left - self.summary.tokens_left).max(0.0);
+        if self.bytes == 0 {
+            self.began_us = sent_us;
+        }
+        // The comparisons come long after the full copy and move little data, so they would lower its rate.
+        if before.tokens_left > 0.0 || self.copied_tokens == 0.0 {
+            self.last_block_us = now_us;
+        }
+        self.bytes += bytes;
+    }
 }
 
 /// A summary of the transfers of one table.
@@ -166,24 +182,12 @@ impl TransferProgress {
         self.spliced_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Counts a block that has arrived.
-    pub(super) fn count_block(
-        &self,
-        receiver: &RangeReceiver,
-        table: TableRef,
-        bytes: u64,
-        [sent_us, now_us]: [u64; 2],
-    ) {
+    /// Counts a block that has arrived. `times_us` are the times of its request and of its arrival.
+    pub(super) fn count_block(&self, receiver: &RangeReceiver, table: TableRef, bytes: u64, times_us: [u64; 2]) {
         let mut tables = self.tables.lock();
         debug_assert!(tables.contains_key(&table), "blocks are accepted only for planned ranges");
         if let Some(progress) = tables.get_mut(&table) {
-            let before = std::mem::replace(&mut progress.summary, RangeSummary::of(receiver, table));
-            progress.copied_tokens += (before.tokens_left - progress.summary.tokens_left).max(0.0);
-            if progress.bytes == 0 {
-                progress.began_us = sent_us;
-            }
-            progress.bytes += bytes;
-            progress.last_block_us = now_us;
+            progress.count_block(RangeSummary::of(receiver, table), bytes, times_us);
         }
     }
 
@@ -206,5 +210,20 @@ impl TransferProgress {
                     .saturating_sub(began_us),
             })
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_comparison_does_not_lengthen_a_finished_copy() {
+        let left = |tokens_left| RangeSummary { tokens_left, ..RangeSummary::default() };
+        let mut progress = TableProgress { summary: left(10.0), ..TableProgress::default() };
+        progress.count_block(left(4.0), 600, [100, 160]);
+        progress.count_block(left(0.0), 400, [160, 200]);
+        progress.count_block(left(0.0), 1, [900, 901]);
+        assert_eq!((progress.began_us, progress.last_block_us, progress.bytes), (100, 200, 1_001));
     }
 }
