@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Adds a datacenter of one node to three nodes: on loopback, and over a link with a round trip of 80 ms and 0.1% loss in each direction.
 # Prints the rate of streaming, and the latency of writes at LOCAL_QUORUM before and afterwards.
-# The data, READINGS and LOADED are as in members.sh.
+# The data, READINGS, LOADED and VERIFY are as in members.sh.
 # Usage: [LINKS="loopback slow"] [KEYS=14000000] benches/cluster/datacenter.sh STARLING
 set -euo pipefail
 starling=${1:?usage: benches/cluster/datacenter.sh STARLING}
@@ -48,11 +48,13 @@ for link in ${LINKS:-loopback slow}; do
         seed=$((offset + 1)) start "$number" "$number" --config "$folder/$number.yaml" --dc "$([ "$number" = 4 ] && echo far || echo datacenter1)"
     done
     latency "$link, LOCAL_QUORUM before"
+    rows_before=$(repaired_rows 1 2 3 4)
     began=$(date +%s.%N)
     replicate "'datacenter1': 3, 'far': 1"
     [ "$(metric 4 starling_stream_received_bytes_total)" -gt 0 ] || { echo "the new datacenter has received nothing" >&2; exit 1; }
     awk -v link="$link" -v began="$began" -v ended="$(date +%s.%N)" -v bytes="$(metric 4 starling_stream_received_bytes_total)" \
         'BEGIN { printf "%s: %.0f MB in %.1f s, %.1f MB/s\n", link, bytes / 1e6, ended - began, bytes / 1e6 / (ended - began) }'
+    verify "$rows_before" 4 1 2 3
     latency "$link, LOCAL_QUORUM afterwards"
     replicate "'datacenter1': 3, 'far': 0"
     admin 4 decommission

@@ -17,6 +17,30 @@ admin() { # NUMBER ARGUMENT...
     "$starling" admin --host "$network.$1" "${@:2}" >/dev/null
 }
 
+# The sum of a metric over all its labels and these nodes.
+metric_sum() { # NAME NUMBER...
+    local number
+    for number in "${@:2}"; do curl --silent --fail "http://$network.$number:9180/metrics"; done |
+        awk -v name="$1" '$1 == name || index($1, name "{") == 1 { sum += $2 } END { printf "%.0f\n", sum }'
+}
+
+repaired_rows() { # NUMBER...
+    metric_sum starling_anti_entropy_rows_total "$@"
+}
+
+# With VERIFY=1, runs `repair --verify` on the first of these nodes, and fails if that finds altered data. Background repair may have come first, so it
+# also fails if these nodes have repaired more than ROWS_BEFORE rows since they started. If $had_writes is set, those rows are only printed, because repair also
+# exchanges the writes that are in flight.
+verify() { # ROWS_BEFORE NUMBER...
+    local rows
+    [ -n "${VERIFY:-}" ] || return 0
+    "$starling" admin --host "$network.$2" repair --verify || return
+    rows=$(($(repaired_rows "${@:2}") - $1))
+    echo "  rows that repair has sent or received: $rows"
+    [ "$rows" = 0 ] || [ -n "${had_writes:-}" ] || return
+    [ "$(metric_sum starling_anti_entropy_leaves_altered_total "${@:2}")" = 0 ]
+}
+
 load_first() {
     if [ -d "${LOADED:-}" ]; then
         cp -r "$LOADED" "$folder/1"

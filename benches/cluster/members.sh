@@ -9,6 +9,7 @@
 # The data is loaded into one node and compacted, and each move begins when the compactions after the last move have ended.
 # With FRESH=1, it is written to three nodes instead, and not compacted.
 # With READINGS, it is a time series of so many rows. LOADED names a directory that keeps the first node's data for further runs.
+# With VERIFY=1, each move is followed by `repair --verify`, and the script fails if replicas have differed after a move without load.
 # Usage: [CASES="idle paced saturated"] [KEYS=14000000] [VALUE_BYTES=200] [BASELINE_S=20] benches/cluster/members.sh STARLING [RATE]
 set -euo pipefail
 starling=${1:?usage: benches/cluster/members.sh STARLING [RATE]}
@@ -31,8 +32,7 @@ source "$(dirname "$0")/loaded.sh"
 
 # The bytes that have been streamed to these nodes.
 received() { # NUMBER...
-    for number in "$@"; do curl --silent --fail "http://$network.$number:9180/metrics"; done |
-        awk '/^starling_stream_received_bytes_total/ { bytes += $2 } END { printf "%.0f\n", bytes }'
+    metric_sum starling_stream_received_bytes_total "$@"
 }
 
 # These set $bytes to the amount that was streamed.
@@ -100,13 +100,14 @@ else
     timed "join, second" join_second
     timed "first repair" repair_second
     if [ "${cases[*]}" = second ]; then
-        "$starling" admin --host "$network.2" repair --verify
+        VERIFY=1 verify 0 2 1
         exit
     fi
     start 3
     admin 3 repair
 fi
 write "saturation" "${data[@]}" --warmup 2 --duration 5
+status=0
 rate=${2:-$(part_of_last 0.3)}
 for name in "${cases[@]}"; do
     case $name in
@@ -123,12 +124,17 @@ for name in "${cases[@]}"; do
         write "three nodes, $name" "${data[@]}" "${load[@]}" --warmup 2 --duration "${BASELINE_S:-20}"
         cp "$folder/run.json" "$folder/baseline.json"
     fi
+    rows_before=$(repaired_rows 1 2 3)
     measure "join, $name" join_fourth "${load[@]}"
+    had_writes=${load[*]} verify "$rows_before" 4 1 2 3 || status=1
     if [ -z "${FRESH:-}" ]; then settle; fi
+    rows_before=$(repaired_rows 1 2 3)
     measure "decommission, $name" decommission_fourth "${load[@]}"
     # A decommissioned node exits by itself. It writes to its directory until then.
     wait "${pids[4]}" || echo "the decommissioned node has exited with status $?" >&2
     unset 'pids[4]'
     rm -rf "${folder:?}/4"
+    had_writes=${load[*]} verify "$rows_before" 1 2 3 || status=1
     if [ -z "${FRESH:-}" ] && [ "$name" != "${cases[-1]}" ]; then settle; fi
 done
+exit "$status"

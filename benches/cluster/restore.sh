@@ -2,6 +2,7 @@
 # Restores a backup of three nodes (replication factor 3) from a shared directory into three new nodes. Prints the time, and the CPU time of all nodes
 # with the first repair and the compactions that follow.
 # With READINGS, the data is a time series of so many rows. BACKUP names a directory that keeps the backup for further runs.
+# With VERIFY=1, `repair --verify` follows, and the script fails if replicas have differed.
 # Usage: [KEYS=14000000] [VALUE_BYTES=200] benches/cluster/restore.sh STARLING
 set -euo pipefail
 starling=${1:?usage: benches/cluster/restore.sh STARLING}
@@ -30,3 +31,4 @@ for number in 1 2 3; do admin "$number" repair; done
 settle
 echo "with repair and compactions: $(spent_s) s of CPU time"
 du --total --block-size=MB "$folder"/1/*.sst | awk 'END { print "data files of the first node: " $1 }'
+verify 0 1 2 3
