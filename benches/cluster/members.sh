@@ -137,4 +137,4 @@ for name in "${cases[@]}"; do
     had_writes=${load[*]} verify "$rows_before" 1 2 3 || status=1
     if [ -z "${FRESH:-}" ] && [ "$name" != "${cases[-1]}" ]; then settle; fi
 done
-exit "$status"
+[ "$status" = 0 ]
