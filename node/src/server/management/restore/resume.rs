@@ -185,6 +185,14 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_that_only_waits_for_builds_keeps_no_tombstones() {
+        let running = Unfinished { began_s: 1, is_timed: true, ..Unfinished::default() };
+        assert!(running.announcement().is_some());
+        let filled = Some(Filled { tables: BTreeMap::from([(7, 0)]), partitions: 1, bytes: 9 });
+        assert!(Unfinished { filled, ..running }.announcement().is_none());
+    }
+
+    #[test]
     fn a_table_that_release_3_has_begun_is_written_again() {
         let valid = |json: &str| serde_json::from_str::<TableProgress>(json).expect("a record").is_valid_for(0);
         assert!(!valid(r#"{"incarnation": 0, "is_done": true, "partitions": 1, "bytes": 9, "position": null}"#));
