@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use super::machine::{Machine, hub, shell};
-use crate::harness::{namespace, program, wait_until};
+use crate::harness::{manual, namespace, program, wait_until};
 
-const PAGE: &str = include_str!("../../docs/manual/procedures/closed-cluster.md");
-const REFERENCE: &str = include_str!("../../docs/manual/setup.md");
+const PAGE: &str = "procedures/closed-cluster.md";
+const REFERENCE: &str = "setup.md";
 const ACTIONS_MAX: usize = 10;
 const START: &str = "starling node --config /etc/starling/starling.yaml";
 
@@ -21,7 +21,7 @@ fn blocks(text: &str) -> Vec<String> {
 
 /// The numbered steps, and the short form.
 fn parts() -> (&'static str, &'static str) {
-    PAGE.split_once("## With your own").unwrap()
+    manual::page(PAGE).split_once("## With your own").unwrap()
 }
 
 fn printed(output: &Output) -> String {
@@ -144,7 +144,8 @@ fn follow() {
     admits_prometheus(&operator);
     keeps_an_audit_log(&operator, &machines[0]);
 
-    let of_reference = |start: &str| blocks(REFERENCE).into_iter().find(|block| block.starts_with(start)).unwrap();
+    let of_reference =
+        |start: &str| blocks(manual::page(REFERENCE)).into_iter().find(|block| block.starts_with(start)).unwrap();
     let mut added = [operator.empty_machine(4)];
     let add = of_reference("starling setup add");
     operator.fail_to_deploy(&add, &added[0]);
@@ -187,7 +188,7 @@ fn answers_on_the_node(machine: &Machine) {
 
 /// The role of the manual reads the metrics as the packaged job does: over TLS, with a password.
 fn admits_prometheus(operator: &Operator) {
-    let page = include_str!("../../docs/manual/metrics.md");
+    let page = manual::page("metrics.md");
     let job = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     assert!(include_str!("../../deploy/package/prometheus.yaml").ends_with(job));
     operator.run(&format!("starling shell <<'EOF'\n{}\nEOF", blocks(page)[0]));

@@ -2,23 +2,23 @@
 
 mod closed_cluster;
 mod demo;
-mod indexes;
 mod ipv6;
 mod lessons;
 pub mod machine;
 #[path = "../../driver/examples/orders.rs"]
 #[allow(dead_code, reason = "whoever runs the example begins in its `main`")]
 mod orders;
+mod pages;
 mod procedures;
 mod recipes;
 
 use std::process::Command;
 
-use crate::harness::{Cluster, program};
+use crate::harness::{Cluster, manual, program};
 
 /// The first block of CQL in the README.
 fn first_statements() -> &'static str {
-    let readme = include_str!("../../README.md");
+    let readme = manual::page("../../README.md");
     readme.split("```sql\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a block of CQL")
 }
 

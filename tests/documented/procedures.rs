@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::harness::{Cluster, program, wait_until};
+use crate::harness::{Cluster, manual, program, wait_until};
 
 macro_rules! page {
     ($name:literal) => {
-        include_str!(concat!("../../docs/manual/procedures/", $name, ".md"))
+        manual::page(concat!("procedures/", $name, ".md"))
     };
 }
 

@@ -7,9 +7,9 @@ use starling_driver::{QueryOptions, QueryResult, Session, SessionOptions, Value}
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use crate::harness::{Cluster, HANG_GUARD, wait_until_async};
+use crate::harness::{Cluster, HANG_GUARD, manual, wait_until_async};
 
-const PAGE: &str = include_str!("../../docs/manual/transactions.md");
+const PAGE: &str = "transactions.md";
 const CONTENDERS: u128 = 8;
 /// A TTL that does not end during a test, in seconds.
 const LONG_S: i32 = 3_600;
@@ -24,7 +24,8 @@ struct Recipe {
 
 impl Recipe {
     async fn start(heading: &str) -> (Cluster, Recipe) {
-        let section = PAGE.split_once(&format!("\n### {heading}\n")).unwrap().1.split("\n#").next().unwrap();
+        let section =
+            manual::page(PAGE).split_once(&format!("\n### {heading}\n")).unwrap().1.split("\n#").next().unwrap();
         let blocks = section.split("```sql\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
         let statements: Vec<&str> = blocks.flat_map(|block| block.split("\n\n")).collect();
         let cluster = Cluster::of("documented-recipe", 3);

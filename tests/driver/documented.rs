@@ -28,6 +28,7 @@ use starling_driver::Session;
 
 use super::{Server, run};
 use crate::harness::Cluster;
+use crate::harness::manual;
 use crate::operators::settings_file;
 
 const SCHEMA: &str =
@@ -114,7 +115,7 @@ fn every_program_in_the_guide_is_an_example_that_a_test_runs() {
     ];
     let is_header = |line: &&str| line.is_empty() || line.starts_with("//!") || line.starts_with("#![");
     let examples = examples.map(|source| source.lines().skip_while(is_header).collect::<Vec<_>>().join("\n"));
-    let blocks = include_str!("../../docs/manual/clients/rust-starling.md").split("```rust\n").skip(1);
+    let blocks = manual::page("clients/rust-starling.md").split("```rust\n").skip(1);
     let programs: Vec<&str> = blocks.map(|block| block.split_once("\n```").unwrap().0).collect();
     assert_eq!(programs, examples);
 }

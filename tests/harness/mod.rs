@@ -7,6 +7,7 @@ pub mod certificates;
 pub mod cgroup;
 pub mod clock;
 mod exposition;
+pub mod manual;
 pub mod namespace;
 mod node;
 pub mod preload;

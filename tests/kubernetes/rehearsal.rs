@@ -16,7 +16,7 @@ use super::pod::{Pod, items, text};
 use super::{chart, root};
 use crate::harness::namespace;
 use crate::harness::process::{self, Running};
-use crate::harness::{STREAMING_GUARD, installed, skip, wait_at_most};
+use crate::harness::{STREAMING_GUARD, installed, manual, skip, wait_at_most};
 
 const POD: &str = "/api/v1/namespaces/db/pods/starling";
 
@@ -33,7 +33,7 @@ const LINES_SHOWN: usize = 30;
 
 /// What the manual says to run without Helm.
 fn plain_commands() -> &'static str {
-    let manual = include_str!("../../docs/manual/kubernetes.md");
+    let manual = manual::page("kubernetes.md");
     manual.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a block of commands")
 }
 

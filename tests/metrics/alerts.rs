@@ -10,7 +10,7 @@ use super::page::BOUNDED;
 use super::{at, connect, first, make_table};
 use crate::harness::certificates::{Authority, For};
 use crate::harness::clock::WrongClock;
-use crate::harness::{Cluster, Exposition, Recording, admin_refused, http_get, program, wait_until};
+use crate::harness::{Cluster, Exposition, Recording, admin_refused, http_get, manual, program, wait_until};
 
 /// A recording of a cluster that is well.
 fn well(cluster: &Cluster, minutes_between: usize) -> Recording {
@@ -327,7 +327,7 @@ fn every_alert_has_its_fault() {
     let untested: Vec<_> =
         alerts.iter().filter(|alert| !tests.iter().any(|test| test.contains(&format!("\"{alert}\"")))).collect();
     assert!(untested.is_empty(), "{untested:?}");
-    let manual = include_str!("../../docs/manual/metrics.md");
+    let manual = manual::page("metrics.md");
     let unexplained: Vec<_> = alerts.iter().filter(|alert| !manual.contains(&format!("| `{alert}` |"))).collect();
     assert!(unexplained.is_empty(), "{unexplained:?}");
 }

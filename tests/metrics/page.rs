@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use starling_driver::{ConsistencyLevel, Value};
 
 use super::{at, connect, first, make_table};
-use crate::harness::{Cluster, Exposition, http_get, wait_until};
+use crate::harness::{Cluster, Exposition, http_get, manual, wait_until};
 
 /// Everything that has a bound: what it holds, and the bound as `NAME_limit`.
 pub const BOUNDED: &[&str] = &[
@@ -120,7 +120,7 @@ async fn every_queue_has_a_bound_and_is_within_it() {
 fn the_manual_has_every_metric() {
     let cluster = Cluster::of("metrics-manual", 1);
     let page = Exposition::of(first(&cluster));
-    let manual = include_str!("../../docs/manual/metrics.md");
+    let manual = manual::page("metrics.md");
     let documented: BTreeSet<&str> = manual
         .split('`')
         .filter(|word| word.starts_with("starling_") && !word.contains(['{', ' ', '(', '*']))

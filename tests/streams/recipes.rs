@@ -8,13 +8,13 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use super::Shop;
-use crate::harness::{admin_ok, process, program, wait_until};
+use crate::harness::{admin_ok, manual, process, program, wait_until};
 
-const PAGE: &str = include_str!("../../docs/manual/change-streams.md");
+const PAGE: &str = "change-streams.md";
 
 /// The first block of code in a language after a heading.
 fn block(heading: &str, language: &str) -> &'static str {
-    let section = PAGE.split_once(&format!("\n### {heading}\n")).unwrap().1;
+    let section = manual::page(PAGE).split_once(&format!("\n### {heading}\n")).unwrap().1;
     section.split_once(&format!("```{language}\n")).unwrap().1.split_once("```").unwrap().0
 }
 

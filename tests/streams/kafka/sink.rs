@@ -8,10 +8,10 @@ use std::process::Command;
 
 use super::Broker;
 use crate::applications::{installed_for_soak, jvm};
-use crate::harness::{process, wait_until};
+use crate::harness::{manual, process, wait_until};
 use crate::streams::{Shop, sorted};
 
-const RECIPE: &str = include_str!("../../../docs/manual/kafka.md");
+const RECIPE: &str = "kafka.md";
 const NOBODY: u32 = 65_534;
 
 /// A server of Debian's PostgreSQL.
@@ -58,7 +58,7 @@ impl Drop for Postgres {
 
 /// The recipe's first block of code in a language, with this test's address.
 fn recipe(language: &str, address: &str) -> String {
-    let block = RECIPE.split_once(&format!("```{language}\n")).unwrap().1.split_once("\n```").unwrap().0;
+    let block = manual::page(RECIPE).split_once(&format!("```{language}\n")).unwrap().1.split_once("\n```").unwrap().0;
     block.replace("//broker", &format!("//{address}")).replace("//postgres", &format!("//{address}"))
 }
 

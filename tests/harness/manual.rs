@@ -1,0 +1,31 @@
+//! Reads the pages of the manual when a test runs, so that an edited page needs no new build.
+
+use std::path::PathBuf;
+
+/// The directory `docs/manual`.
+pub fn directory() -> PathBuf {
+    PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("docs/manual")
+}
+
+/// The text of a page, by its path from [`directory`].
+pub fn page(path: &str) -> &'static str {
+    std::fs::read_to_string(directory().join(path)).unwrap_or_else(|error| panic!("{path}: {error}")).leak()
+}
+
+/// A fenced block of code.
+pub struct Block<'a> {
+    pub language: &'a str,
+    pub code: &'a str,
+    /// The text between the previous block and this one.
+    pub before: &'a str,
+}
+
+/// The fenced blocks of a page, in order.
+pub fn blocks(page: &str) -> Vec<Block<'_>> {
+    let parts: Vec<&str> = page.split("```").collect();
+    let blocks = parts.chunks_exact(2).map(|pair| {
+        let (language, code) = pair[1].split_once('\n').unwrap();
+        Block { language, code, before: pair[0] }
+    });
+    blocks.collect()
+}
