@@ -1,46 +1,67 @@
-//! The recipes of the manual's page on transactions. The tests run the page's own statements.
+//! The manual's transfer and its recipes. The tests race the pages' own statements.
 
 use std::collections::BTreeSet;
 
 use starling_driver::ConsistencyLevel::{Quorum, Serial};
 use starling_driver::{QueryOptions, QueryResult, Session, SessionOptions, Value};
 use tokio::task::JoinSet;
-use uuid::Uuid;
 
 use crate::harness::{Cluster, HANG_GUARD, manual, wait_until_async};
 
-const PAGE: &str = "transactions.md";
-const CONTENDERS: u128 = 8;
+const CONTENDERS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+const OUTSIDER: &str = "outsider";
 /// A TTL that does not end during a test, in seconds.
 const LONG_S: i32 = 3_600;
+/// The pages' literals that the tests vary, each with the bind marker that takes its place.
+const MARKERS: [(&str, &str); 9] = [
+    ("'me'", ":me"),
+    ("account = 'ada'", "account = :payer"),
+    ("account = 'bob'", "account = :payee"),
+    ("= 30", "= :amount"),
+    ("TTL 60", "TTL :seconds"),
+    ("fence = null", "fence = :last"),
+    ("fence = 1", "fence = :next"),
+    ("fence <= 1", "fence <= :next"),
+    ("'draft'", ":body"),
+];
 
 /// A cluster with the tables of one recipe.
 #[derive(Clone)]
 struct Recipe {
     session: Session,
     /// The recipe's statements, each beginning with its comment.
-    statements: Vec<&'static str>,
+    steps: Vec<&'static str>,
+}
+
+/// The paragraphs of the blocks of CQL in a part of a page.
+fn paragraphs(text: &'static str) -> impl Iterator<Item = &'static str> {
+    manual::blocks(text).into_iter().filter(|block| block.language == "sql").flat_map(|block| block.code.split("\n\n"))
 }
 
 impl Recipe {
-    async fn start(heading: &str) -> (Cluster, Recipe) {
-        let section =
-            manual::page(PAGE).split_once(&format!("\n### {heading}\n")).unwrap().1.split("\n#").next().unwrap();
-        let blocks = section.split("```sql\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
-        let statements: Vec<&str> = blocks.flat_map(|block| block.split("\n\n")).collect();
+    /// Runs the page's first paragraph of CQL, and the paragraphs under `heading` that do not begin with a comment.
+    async fn start(page: &str, heading: &str) -> (Cluster, Recipe) {
+        let page = manual::page(page);
+        let section = page.split_once(&format!("# {heading}\n")).unwrap().1.split("\n#").next().unwrap();
+        let (steps, mut setup): (Vec<&str>, Vec<&str>) = paragraphs(section).partition(|cql| cql.starts_with("-- "));
+        setup.insert(0, paragraphs(page).next().unwrap());
+        setup.dedup();
         let cluster = Cluster::of("documented-recipe", 3);
         let session = Session::connect(cluster.contact_points(), SessionOptions::default()).await.unwrap();
-        let keyspace = "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
-        for cql in [keyspace].iter().chain(&statements).filter(|cql| cql.starts_with("CREATE")) {
-            session.query(cql, &[], &QueryOptions::default()).await.unwrap();
+        let options = QueryOptions::default().consistency(Quorum).timeout_ms(HANG_GUARD.as_millis() as u64);
+        // Lines without a semicolon are commands of the shell.
+        for cql in setup.into_iter().flat_map(str::lines).filter(|line| line.ends_with(';')) {
+            session.query(cql, &[], &options).await.unwrap();
         }
-        (cluster, Recipe { session, statements })
+        (cluster, Recipe { session, steps })
     }
 
-    /// Runs the statement whose comment begins with `step`, with values for its named bind markers.
+    /// Runs the statement whose comment begins with `step`, with `values` in place of the literals of [`MARKERS`].
     async fn run(&self, step: &str, values: &[(&str, Value)]) -> QueryResult {
-        let cql = self.statements.iter().find(|cql| cql.starts_with(&format!("-- {step}"))).expect(step);
-        let statement = self.session.prepare(cql).await.unwrap();
+        let shown = self.steps.iter().find(|cql| cql.starts_with(&format!("-- {step}"))).expect(step);
+        let shown = shown.rsplit_once(';').unwrap().0.to_owned();
+        let cql = MARKERS.iter().fold(shown, |cql, (literal, marker)| cql.replace(literal, marker));
+        let statement = self.session.prepare(&cql).await.unwrap();
         let value = |name: &str| values.iter().find(|(given, _)| *given == name).expect(name).1.clone();
         let values: Vec<Value> = statement.variables().iter().map(|marker| value(&marker.name)).collect();
         let level = if cql.contains("\nSELECT") { Serial } else { Quorum };
@@ -54,9 +75,9 @@ impl Recipe {
 
     /// Lets all contenders run a step at once, each with its own `:me`. Returns the only one whose write was applied,
     /// and the results of the others.
-    async fn race(&self, step: &'static str, values: &[(&'static str, Value)]) -> (Uuid, Vec<QueryResult>) {
+    async fn race(&self, step: &'static str, values: &[(&'static str, Value)]) -> (&'static str, Vec<QueryResult>) {
         let mut contenders = JoinSet::new();
-        for me in (1..=CONTENDERS).map(Uuid::from_u128) {
+        for me in CONTENDERS {
             let (recipe, values) = (self.clone(), [values, &[("me", me.into())]].concat());
             contenders.spawn(async move { (me, recipe.run(step, &values).await) });
         }
@@ -68,33 +89,31 @@ impl Recipe {
 }
 
 /// The values that failed conditions have found in a column.
-fn found(results: &[QueryResult], column: &str) -> BTreeSet<Uuid> {
+fn found(results: &[QueryResult], column: &str) -> BTreeSet<String> {
     results.iter().map(|result| result.first().unwrap().get(column).unwrap()).collect()
 }
 
 #[tokio::test]
 async fn a_user_name_is_given_to_one_user() {
-    let (_cluster, recipe) = Recipe::start("A unique user name").await;
-    let name = [("name", Value::from("ada"))];
-    let (owner, refusals) = recipe.race("Claim", &name).await;
-    assert_eq!(found(&refusals, "user_id"), [owner].into());
-    let as_user = |me: Uuid| [name[0].clone(), ("me", me.into())];
-    assert!(!recipe.applies("Give up", &as_user(Uuid::nil())).await);
+    let (_cluster, recipe) = Recipe::start("recipes.md", "A unique user name").await;
+    let (owner, refusals) = recipe.race("Claim", &[]).await;
+    assert_eq!(found(&refusals, "user_id"), [owner.to_owned()].into());
+    let as_user = |me: &str| [("me", Value::from(me))];
+    assert!(!recipe.applies("Give up", &as_user(OUTSIDER)).await);
     assert!(recipe.applies("Give up", &as_user(owner)).await);
-    recipe.race("Claim", &name).await;
+    recipe.race("Claim", &[]).await;
 }
 
 #[tokio::test]
 async fn transfers_never_overdraw_an_account() {
-    let (_cluster, recipe) = Recipe::start("A transfer").await;
+    let (_cluster, recipe) = Recipe::start("transactions.md", "Transactions").await;
     let order = |payer: &str, payee: &str, amount: i64| {
         [("payer", Value::from(payer)), ("payee", payee.into()), ("amount", amount.into())]
     };
-    assert!(recipe.applies("Open", &order("ada", "", 100)).await && recipe.applies("Open", &order("bob", "", 0)).await);
     let to_nobody = recipe.run("Transfer", &order("ada", "eve", 30)).await;
     assert_eq!(to_nobody.first().unwrap().get::<Option<i64>>("payee.balance").unwrap(), None);
     let mut contenders = JoinSet::new();
-    for _ in 0..CONTENDERS {
+    for _ in CONTENDERS {
         let (recipe, values) = (recipe.clone(), order("ada", "bob", 30));
         contenders
             .spawn(async move { recipe.run("Transfer", &values).await.first().unwrap().get("payer.balance").unwrap() });
@@ -108,50 +127,49 @@ async fn transfers_never_overdraw_an_account() {
 
 #[tokio::test]
 async fn an_address_is_given_to_one_user() {
-    let (_cluster, recipe) = Recipe::start("A user with a unique address").await;
+    let (_cluster, recipe) = Recipe::start("recipes.md", "A user with a unique address").await;
     let mut contenders = JoinSet::new();
-    for me in (1..=CONTENDERS).map(Uuid::from_u128) {
-        let (recipe, values) = (recipe.clone(), [("email", "ada@example.org".into()), ("me", me.into())]);
+    for me in CONTENDERS {
+        let (recipe, values) = (recipe.clone(), [("me", Value::from(me))]);
         contenders.spawn(async move {
             recipe
                 .run("Create", &values)
                 .await
                 .first()
                 .unwrap()
-                .get::<Option<Uuid>>("taken.user_id")
+                .get::<Option<String>>("taken.user_id")
                 .unwrap()
-                .unwrap_or(me)
+                .unwrap_or_else(|| me.to_owned())
         });
     }
     let owners = BTreeSet::from_iter(contenders.join_all().await);
     let options = QueryOptions::default().consistency(Quorum);
-    let users = recipe.session.query("SELECT id FROM app.users", &[], &options).await.unwrap();
+    let users = recipe.session.query("SELECT id FROM recipes.users", &[], &options).await.unwrap();
     assert_eq!((users.rows().len(), found(&[users], "id")), (1, owners));
 }
 
-fn lease(me: Uuid, token: i64, seconds: i32) -> [(&'static str, Value); 6] {
+fn lease(me: &str, token: i64, seconds: i32) -> [(&'static str, Value); 5] {
     [
         ("me", me.into()),
-        ("name", "report".into()),
         ("last", Some(token - 1).filter(|last| *last > 0).into()),
         ("next", token.into()),
         ("seconds", seconds.into()),
-        ("body", me.to_string().into()),
+        ("body", me.into()),
     ]
 }
 
 #[tokio::test]
 async fn an_expired_lease_is_fenced_off() {
-    let (_cluster, recipe) = Recipe::start("A lease with a fencing token").await;
-    let second = Uuid::nil();
+    let (_cluster, recipe) = Recipe::start("recipes.md", "A lease with a fencing token").await;
+    let second = OUTSIDER;
     let state = async || {
         let result = recipe.run("Look", &lease(second, 1, LONG_S)).await;
-        result.first().map(|row| (row.get::<Option<Uuid>>("holder").unwrap(), row.get::<i64>("fence").unwrap()))
+        result.first().map(|row| (row.get::<Option<String>>("holder").unwrap(), row.get::<i64>("fence").unwrap()))
     };
     assert!(recipe.applies("Create", &lease(second, 1, LONG_S)).await);
     assert_eq!(state().await, None);
     let (first, _) = recipe.race("Take", &lease(second, 1, LONG_S)[1..]).await;
-    assert_eq!(state().await, Some((Some(first), 1)));
+    assert_eq!(state().await, Some((Some(first.to_owned()), 1)));
     assert!(recipe.applies("Write", &lease(first, 1, LONG_S)).await);
     assert!(!recipe.applies("Take", &lease(second, 2, LONG_S)).await, "the lease is held");
 
@@ -169,23 +187,22 @@ async fn an_expired_lease_is_fenced_off() {
 
 #[tokio::test]
 async fn one_leader_is_elected_and_replaced_when_it_stops_renewing() {
-    let (_cluster, recipe) = Recipe::start("Leader election").await;
+    let (_cluster, recipe) = Recipe::start("recipes.md", "Leader election").await;
     let term =
-        |me: Uuid, seconds: i32| [("me", Value::from(me)), ("service", "billing".into()), ("seconds", seconds.into())];
-    let outsider = Uuid::nil();
+        |me: &str, seconds: i32| [("me", Value::from(me)), ("seconds", seconds.into())];
     let leader = async || {
-        let result = recipe.run("Ask", &term(outsider, LONG_S)).await;
-        result.first().map(|row| row.get::<Uuid>("leader").unwrap())
+        let result = recipe.run("Ask", &term(OUTSIDER, LONG_S)).await;
+        result.first().map(|row| row.get::<String>("leader").unwrap())
     };
-    let (first, refusals) = recipe.race("Run", &term(outsider, LONG_S)[1..]).await;
-    assert_eq!((found(&refusals, "leader"), leader().await), ([first].into(), Some(first)));
-    assert!(!recipe.applies("Renew", &term(outsider, LONG_S)).await);
-    assert!(!recipe.applies("Resign", &term(outsider, LONG_S)).await);
+    let (first, refusals) = recipe.race("Run", &term(OUTSIDER, LONG_S)[1..]).await;
+    assert_eq!((found(&refusals, "leader"), leader().await), ([first.to_owned()].into(), Some(first.to_owned())));
+    assert!(!recipe.applies("Renew", &term(OUTSIDER, LONG_S)).await);
+    assert!(!recipe.applies("Resign", &term(OUTSIDER, LONG_S)).await);
 
     assert!(recipe.applies("Renew", &term(first, 1)).await);
     wait_until_async("the term ends", async || leader().await.is_none()).await;
     assert!(!recipe.applies("Renew", &term(first, LONG_S)).await);
-    let (second, _) = recipe.race("Run", &term(outsider, LONG_S)[1..]).await;
+    let (second, _) = recipe.race("Run", &term(OUTSIDER, LONG_S)[1..]).await;
     assert!(recipe.applies("Resign", &term(second, LONG_S)).await);
     assert_eq!(leader().await, None);
 }

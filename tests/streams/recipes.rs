@@ -52,9 +52,9 @@ fn undo_a_wrong_delete() {
     shop.run("UPDATE shop.orders SET note = 'later' WHERE customer = 'ada' AND id = 5");
     shop.wait_until_complete("shop.orders");
 
-    let deletion = shop.client.run(block("Undo a wrong DELETE", "sql"));
-    let script =
-        block("Undo a wrong DELETE", "sh").replace("starling admin", &format!("\"$STARLING\" admin --host {host}"));
+    let for_orders = |language| block("Undo a wrong DELETE", language).replace("shop.baskets", "shop.orders");
+    let deletion = shop.client.run(&for_orders("sql"));
+    let script = for_orders("sh").replace("starling admin", &format!("\"$STARLING\" admin --host {host}"));
     let mut shell = Command::new("bash");
     shell.args(["-euc", &script]).current_dir(shop.cluster.folder());
     shell.env("STAMP", deletion.first().unwrap().get::<i64>("stamp").unwrap().to_string());
