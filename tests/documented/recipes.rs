@@ -188,8 +188,7 @@ async fn an_expired_lease_is_fenced_off() {
 #[tokio::test]
 async fn one_leader_is_elected_and_replaced_when_it_stops_renewing() {
     let (_cluster, recipe) = Recipe::start("recipes.md", "Leader election").await;
-    let term =
-        |me: &str, seconds: i32| [("me", Value::from(me)), ("seconds", seconds.into())];
+    let term = |me: &str, seconds: i32| [("me", Value::from(me)), ("seconds", seconds.into())];
     let leader = async || {
         let result = recipe.run("Ask", &term(OUTSIDER, LONG_S)).await;
         result.first().map(|row| row.get::<String>("leader").unwrap())
