@@ -17,8 +17,9 @@ MANUAL = Path(__file__).parents[2] / "docs/manual/differences.md"
 
 
 def manual_rows() -> set[str]:
-    lines = MANUAL.read_text(encoding="utf-8").splitlines()
-    return {line.split(" | ")[0][2:] for line in lines if line.startswith("| ")} - {"case", "---"}
+    """The first cells of the tables and the items of the lists. The last section compares with Cassandra 6 instead."""
+    lines = MANUAL.read_text(encoding="utf-8").partition("\n## Transactions\n")[0].splitlines()
+    return {line.split(" | ")[0][2:] for line in lines if line.startswith(("| ", "- "))} - {"case", "---"}
 
 
 def is_excused(text: str, ours: Answer, theirs: Answer) -> bool:
