@@ -169,8 +169,8 @@ impl Schema {
             marked.options.texts.insert(MIGRATING.into(), epoch.to_string());
             self.replace(marked);
             format!(
-                "Transactions can use {}.{} once repair has brought its earlier writes to all replicas. That usually takes \
-                 two minutes, and needs all nodes",
+                "Transactions can use {}.{} once repair has brought its earlier writes to all replicas. That takes about \
+                 20 seconds for a small table, and needs all nodes",
                 table.keyspace, table.name
             )
         };

@@ -95,6 +95,7 @@ impl Worker {
                 tick.fail(format!("cannot read the Merkle trees: {error}"));
             }
             self.triggers.schedule_suspect_tables(tick);
+            self.triggers.schedule_altered_tables(tick);
             self.returns.look(tick);
         }
         self.watermark.step(tick, self.planned_for, &mut self.hasher);

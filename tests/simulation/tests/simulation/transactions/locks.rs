@@ -249,7 +249,7 @@ fn an_altered_table_is_soon_open_for_transactions() {
     run(&mut script, 0, "CREATE TABLE sim.c (k int PRIMARY KEY, n bigint)");
     script.run_for(90_000);
     run(&mut script, 0, "ALTER TABLE sim.c WITH transactional_mode = 'full'");
-    script.run_for(140_000);
+    script.run_for(25_000);
     run(&mut script, cast.x, "BEGIN TRANSACTION UPDATE sim.c SET n = 1 WHERE k IN (1, 2); COMMIT TRANSACTION");
 }
 

@@ -29,6 +29,11 @@ const RESEND_US: u64 = 5_000_000;
 /// too early never ends.
 const FIRST_RENEWAL_US: u64 = 30_000_000;
 
+/// The pause between the sessions of a table that waits for transactions is the time that it has waited, divided by this number.
+const WAITING_DIVISOR: u64 = 4;
+/// The shortest such pause, in microseconds.
+const WAITING_PAUSE_US: u64 = 2_000_000;
+
 /// A request for sessions that another job waits for. Times are monotonic microseconds.
 #[derive(Clone, Copy, Debug)]
 struct RequiredRepair {
@@ -48,6 +53,8 @@ pub(crate) struct RepairTriggers {
     /// Monotonic time at which the other members were last asked to repair each table soon, in microseconds.
     notified_us: BTreeMap<TableRef, u64>,
     required: BTreeMap<TableRef, RequiredRepair>,
+    /// For each table that waits for transactions: since when, and when its next sessions are due, in monotonic microseconds.
+    altered_us: BTreeMap<TableRef, (u64, u64)>,
 }
 
 impl RepairTriggers {
@@ -78,6 +85,30 @@ impl RepairTriggers {
         for table in tables {
             self.notified_us.insert(table, now_us);
             notify_all(context, cluster, table, &SyncAsk::Soon);
+        }
+    }
+
+    /// Repairs the tables that ALTER TABLE has made transactional: at once, and again after growing pauses. The first sessions copy the
+    /// missing writes. But the watermark stays some seconds behind the sessions, so only a later session lets it pass the ALTER TABLE.
+    /// Each node does this for the sessions that it initiates.
+    pub fn schedule_altered_tables(&mut self, tick: &Tick) {
+        let Tick { cluster, context, shared, began_us: now_us, .. } = *tick;
+        let known = std::mem::take(&mut self.altered_us);
+        for table in cluster.primary_tables().filter(|table| table.migrating_since_epoch().is_some()) {
+            let (since_us, mut due_us) = known.get(&table.table).copied().unwrap_or((now_us, now_us));
+            if now_us >= due_us {
+                let family = table.stored_family();
+                // Unlike a request, this does not make a replica start its hashing again.
+                shared
+                    .repairs
+                    .records
+                    .lock()
+                    .schedule
+                    .bring_forward(now_us, u64::MAX, |pair| family.contains(&pair.table));
+                context.platform.wake_job(NodeJob::Repair);
+                due_us = now_us + WAITING_PAUSE_US.max((now_us - since_us) / WAITING_DIVISOR);
+            }
+            self.altered_us.insert(table.table, (since_us, due_us));
         }
     }
 
