@@ -182,6 +182,14 @@ impl Bm25 {
         })
     }
 
+    /// Estimates from the same arguments as [`Bm25::new`] how many texts there are, and how many of them have a word of the query.
+    #[doc(hidden)]
+    pub fn texts(words: usize, answers: &ReadResult, tokens: f64) -> Result<(f64, f64), FormatError> {
+        let sum = Statistics::sum(answers, words)?;
+        let scale = if sum.tokens > 0.0 { tokens / sum.tokens } else { 1.0 };
+        Ok((sum.texts * scale, sum.texts_by_word.iter().sum::<f64>().min(sum.texts) * scale))
+    }
+
     /// The rank of a text; `None` if it has none of the words. A higher rank is better.
     pub fn rank(&self, terms: &dyn Terms, text: &[u8]) -> Option<i64> {
         let (counts, length) = frequencies(terms, text, &self.words);

@@ -88,11 +88,13 @@ impl WordQuery {
         self.asking(TextQuestion::Any)
     }
 
-    /// Takes the statistics of so many tokens.
-    pub fn weigh(&mut self, answers: &ReadResult, tokens: f64) -> Result<(), CqlError> {
-        let formula = Bm25::new(&self.words, answers, tokens).map_err(|error| CqlError::Server(error.to_string()))?;
-        self.formula = Some(formula);
-        Ok(())
+    /// Takes the statistics of so many tokens. Returns about how many texts there are, and how many of them have a rank.
+    pub fn weigh(&mut self, answers: &ReadResult, tokens: f64) -> Result<(f64, f64), CqlError> {
+        let weighed = Bm25::new(&self.words, answers, tokens).and_then(|formula| {
+            self.formula = Some(formula);
+            Bm25::texts(self.words.len(), answers, tokens)
+        });
+        weighed.map_err(|error| CqlError::Server(error.to_string()))
     }
 
     /// The rank of a row's text; `None` if it has none of the words.

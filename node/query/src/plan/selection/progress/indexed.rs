@@ -15,7 +15,7 @@ use starling_planted::{Bug, Limit, is_planted};
 use starling_ring::Token;
 
 use super::listing::{Listing, candidates};
-use super::ranked::RankedSearch;
+use super::ranked::{RankedSearch, SELECTIVE_ROWS};
 use super::ranked_page::RankedPage;
 use super::{FETCH_ROWS, ReadProgress, State};
 use crate::plan::selection::read::ReadOperation;
@@ -178,8 +178,10 @@ impl ReadProgress {
             result.truncated_at.take_if(|end| end.key != *key || ends_slices(end, &self.operation.slices));
         }
         let (mut candidates, mut until) = (candidates(result.partitions), result.truncated_at);
-        // Several replicas together may nominate more rows than the page needs.
-        if candidates.len() > search.batch as usize && !plan.combines_rows && !is_reversed {
+        // Several replicas together may nominate more rows than the page needs. A ranking needs them all, and a long list would be
+        // costly to make again.
+        let is_needed = search.ranked.is_some() && candidates.len() > SELECTIVE_ROWS as usize;
+        if candidates.len() > search.batch as usize && !is_needed && !plan.combines_rows && !is_reversed {
             candidates.truncate(search.batch as usize);
             until = candidates.last().map(|last| last.position.clone());
         }

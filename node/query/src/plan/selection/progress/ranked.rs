@@ -5,7 +5,9 @@
 //! the replica with its newest value would have nominated it otherwise. So the search is finished once the last of the best rows
 //! has at least that rank. Until then, the next round asks for more.
 //!
-//! If few rows match the filters, it is cheaper to read all of them and keep the best.
+//! If few rows match the filters, it is cheaper to read all of them and keep the best. Replicas cannot apply most filters, so the
+//! rounds cost more the fewer rows match. "Few" is therefore the number at which both ways cost about the same: it follows from the
+//! statistics of a text index, and it grows with each round that fails.
 //!
 //! A ranking by words first asks for statistics, from which its formula follows. A hybrid search runs both rankings, one after the other.
 
@@ -28,8 +30,12 @@ use crate::plan::selection::ranking::{Criterion, RankingQuery};
 use crate::plan::selection::read::ReadOperation;
 use crate::plan::selection::search::Planning;
 
-/// An indexed filter counts as selective if it has at most so many candidates.
-const SELECTIVE_ROWS: u32 = 1_000;
+/// An indexed filter always counts as selective if it has at most so many candidates.
+pub(super) const SELECTIVE_ROWS: u32 = 1_000;
+/// It never does with more candidates than this. A replica holds their keys in memory, and all rounds together cost less than they do.
+const SELECTIVE_ROWS_MAX: u32 = 32_000;
+/// The rounds cost about as much as reading so many rows for each candidate that they need: they ask for spare ones, and start anew.
+const ROWS_PER_CANDIDATE: u32 = 3;
 /// Number of rounds per range, after which the search reads all matching rows. Each round searches the range anew.
 const ROUNDS_MAX: u32 = 3;
 /// Factor by which the number of candidates grows from round to round.
@@ -53,6 +59,8 @@ pub(super) struct RankedSearch {
     base_count: u32,
     /// Number of rounds in the present range that have not finished it.
     failed_rounds: u32,
+    /// The most rows of a filter that are all read; `None` if the search never asks for them.
+    few_rows: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -101,6 +109,7 @@ impl RankedSearch {
             1.. if !is_alone => Stage::ReadFew,
             _ => Stage::Ask,
         };
+        let few_rows = matches!(first_stage, Stage::ReadFew).then(|| limit(Limit::SelectiveHits, SELECTIVE_ROWS));
         let is_by_words = matches!(criterion, Criterion::Words(_));
         let stage = if is_by_words { Stage::Weigh(Box::new(first_stage)) } else { first_stage };
         let wanted = if query.is_hybrid { query.limit.max(FUSED_ROWS_MIN) } else { query.limit };
@@ -122,6 +131,7 @@ impl RankedSearch {
             first_count,
             base_count,
             failed_rounds: 0,
+            few_rows,
         }
     }
 
@@ -142,11 +152,27 @@ impl RankedSearch {
         .min(CANDIDATES_MAX)
     }
 
+    /// The number of a filter's rows that cost as much to read as the rounds would, among so many texts. `ranked` of them have a word
+    /// of the query.
+    fn break_even(&self, texts: f64, ranked: f64) -> u32 {
+        // With `rows` matches, the rounds need `product / rows` candidates, but at most all ranked texts.
+        let (product, cost) = (f64::from(self.wanted) * texts, f64::from(ROWS_PER_CANDIDATE));
+        let last_count = (self.base_count * GROWTH.pow(ROUNDS_MAX - 1)).min(CANDIDATES_MAX);
+        let to_end_in_time = 1.5 * product / f64::from(last_count);
+        (cost * product).sqrt().max(to_end_in_time).min(cost * ranked) as u32
+    }
+
+    /// Raises the number of rows up to which a filter is selective. Returns whether it has grown.
+    fn raise_few_rows(&mut self, rows: u32) -> bool {
+        let rows = limit(Limit::SelectiveHits, rows.clamp(SELECTIVE_ROWS, SELECTIVE_ROWS_MAX));
+        self.few_rows.as_mut().filter(|few| **few < rows).map(|few| *few = rows).is_some()
+    }
+
     /// The goal and the row limit of the next lookup; `None` if the search reads all matching rows.
     pub fn question(&self) -> Option<(SearchGoal, u32)> {
         match self.stage {
             // An answer that reaches its limit is cut off.
-            Stage::ReadFew => Some((SearchGoal::Few, limit(Limit::SelectiveHits, SELECTIVE_ROWS) + 1)),
+            Stage::ReadFew => self.few_rows.map(|rows| (SearchGoal::Few, rows + 1)),
             Stage::Weigh(_) | Stage::Ask => Some((SearchGoal::Nearest(self.criterion.lookup()), self.count())),
             Stage::Verify(_) | Stage::ReadAll => None,
         }
@@ -170,14 +196,15 @@ impl RankedSearch {
                 Some(ReadTarget::TokenRange { start, end }) => end.0.abs_diff(start.0).max(1),
                 _ => 1,
             };
-            words.weigh(&result, tokens as f64)?;
+            let (texts, ranked) = words.weigh(&result, tokens as f64)?;
             self.stage = std::mem::replace(next, Stage::Ask);
+            self.raise_few_rows(self.break_even(texts, ranked));
             return Ok(None);
         }
         if matches!(self.stage, Stage::ReadFew) {
             let count: usize = result.partitions.iter().map(|partition| partition.rows.len().max(1)).sum();
             // A replica also cuts off a selective filter's answer if the rows are large. The next lookup then gets the rest.
-            if count <= limit(Limit::SelectiveHits, SELECTIVE_ROWS) as usize {
+            if self.few_rows.is_some_and(|rows| count <= rows as usize) {
                 return Ok(Some(result));
             }
             self.ask();
@@ -283,7 +310,11 @@ impl ReadProgress {
             return self.advance(covered_to);
         }
         let may_grow = ranked.count() < CANDIDATES_MAX && ranked.failed_rounds + 1 < ROUNDS_MAX;
-        ranked.stage = if may_grow { Stage::Ask } else { Stage::ReadAll };
         ranked.failed_rounds += 1;
+        ranked.stage = match may_grow {
+            true if ranked.raise_few_rows(ROWS_PER_CANDIDATE * ranked.count()) => Stage::ReadFew,
+            true => Stage::Ask,
+            false => Stage::ReadAll,
+        };
     }
 }
