@@ -13,7 +13,7 @@ impl FormatVersion {
     /// The format version of the first release. Its metadata does not specify a version.
     pub const OLDEST: FormatVersion = FormatVersion(1);
     /// The newest format version that this release knows.
-    pub const NEWEST: FormatVersion = FormatVersion(8);
+    pub const NEWEST: FormatVersion = FormatVersion(9);
 
     /// Difference between the byte that stands for a version in handshakes and frames, and the version's number. Lower
     /// bytes belong to protocols that were never released.

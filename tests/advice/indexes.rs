@@ -81,3 +81,24 @@ fn the_advised_text_index_answers_searches_for_words() {
         assert_says(&shell.ok(&format!("{create}}}; {query}")), "7");
     }
 }
+
+#[test]
+fn a_text_index_warns_about_equals_and_the_advised_index_compares_whole_texts() {
+    let shell = Shell::start(
+        "advice-equals",
+        "CREATE TABLE t (k int PRIMARY KEY, title text, name text); INSERT INTO t (k, title, name) VALUES (1, 'Dune', 'Ada L');
+        INSERT INTO t (k, title) VALUES (2, 'Children of Dune'); INSERT INTO t (k, title) VALUES (3, 'It')",
+    );
+    let created = shell.run("CREATE INDEX ON t (title) USING 'sai' WITH OPTIONS = {'index_analyzer': 'english'}");
+    let query = "SELECT k FROM t WHERE title = 'Dune'";
+    assert_eq!(shell.run(query).stderr, created.stderr);
+    assert_eq!(shell.rows("SELECT k FROM t WHERE title = 'It'"), [r#"{"k": 3}"#]);
+    shell.ok(&between(&created.stderr, "add an index: ", "\n"));
+    assert_eq!((shell.rows(query), shell.run(query).stderr), (vec![r#"{"k": 1}"#.to_owned()], String::new()));
+
+    shell.ok("CREATE INDEX ON t (name) USING 'sai' WITH OPTIONS = {'case_sensitive': 'false'}");
+    assert_eq!(shell.rows("SELECT k FROM t WHERE name : 'ADA l'"), [r#"{"k": 1}"#]);
+    let ranking = "SELECT k FROM t ORDER BY name BM25 OF 'ada' LIMIT 1";
+    let create = between(&shell.error(ranking), "needs a text index: ", "}");
+    assert_eq!(shell.rows(&format!("{create}}}; {ranking}")), [r#"{"k": 1}"#]);
+}

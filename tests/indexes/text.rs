@@ -77,3 +77,30 @@ fn a_text_index_is_refused_until_the_upgrade() {
     wait_until("the index is accepted", || ask(&mut client, INDEX).is_ok());
     assert_eq!(numbers(address, BEST), [1]);
 }
+
+#[test]
+fn an_index_keeps_the_analyser_of_the_release_that_its_cluster_had() {
+    let mut cluster = Cluster::new("indexes-text-version");
+    let mut node = cluster.prepare(&[]);
+    node.set_environment("STARLING_FORMAT_VERSION_MAX", "8");
+    let address = cluster.add_prepared(node).address;
+    create_keyspace(address, 1);
+    let french = INDEX.replace("english", "french");
+    run(address, [TABLE, &french, "INSERT INTO ks.t (k, body) VALUES (1, 'une école')"]);
+    let found = || ["école", "ecole"].map(|word| keys_where(address, &format!("body : '{word}'")).len());
+    assert_eq!(found(), [1, 0]);
+    let exact = "CREATE INDEX ON ks.t (body) USING 'sai'";
+    let refusal = ask(&mut Client::connect(address), exact);
+    assert!(matches!(&refusal, Err(CqlError::Invalid(text)) if text.contains("Upgrade all nodes")), "{refusal:?}");
+    wait_until_built(address);
+
+    assert!(cluster.node(0).stop().success());
+    cluster.node(0).remove_environment("STARLING_FORMAT_VERSION_MAX");
+    cluster.node(0).start();
+    let mut client = Client::connect(address);
+    wait_until("a second index is accepted", || ask(&mut client, exact).is_ok());
+    assert_eq!(found(), [1, 0]);
+    assert!(keys_where(address, "body = 'école'").is_empty());
+    run(address, ["DROP INDEX ks.by_body", &french]);
+    assert_eq!(found(), [1, 1]);
+}

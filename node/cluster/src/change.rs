@@ -139,6 +139,10 @@ impl ChangeRequest {
             if has_masks && !metadata.can_have_roles() {
                 return Err(invalid(TOO_OLD_FOR_ROLES.into()));
             }
+            // All nodes must find the same words in a text, whichever statement or restore has made the index.
+            if metadata.format_version.number() < 9 {
+                schema.use_first_analyzers();
+            }
             if let Some(feature) = schema.feature_newer_than(metadata.format_version) {
                 return Err(invalid(format!("{feature} cannot be used yet: {TOO_OLD}")));
             }

@@ -88,8 +88,11 @@ impl Schema {
     /// A feature of this schema that cannot be stored in a format version; `None` if there is none.
     pub fn feature_newer_than(&self, version: FormatVersion) -> Option<&'static str> {
         let is_limited = |options: &TableOptions| options.texts.contains_key(super::rate_limit::OPTION);
-        if version.number() >= 8 {
+        let of_indexes = |table: &Table| table.indexes.iter().find_map(|index| index.feature_of_version_9(table));
+        if version.number() >= 9 {
             None
+        } else if version.number() == 8 {
+            self.tables().find_map(|table| of_indexes(table))
         } else if self
             .tables()
             .any(|table| is_limited(&table.options) || table.views.iter().any(|view| is_limited(&view.options)))
@@ -97,6 +100,8 @@ impl Schema {
             Some("The option per_partition_rate_limit")
         } else if self.tables().flat_map(|table| &table.indexes).any(|index| index.word_analyzer().is_some()) {
             Some("Indexes of words")
+        } else if let Some(feature) = self.tables().find_map(|table| of_indexes(table)) {
+            Some(feature)
         } else if self.tables().any(|table| table.is_transactional()) {
             Some("The option transactional_mode")
         } else if version.number() == 7 {

@@ -8,6 +8,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_model::index::IndexId;
 
 use super::settings::Settings;
+use super::words::ANALYZER_VERSION;
 use super::{Index, IndexClass, target};
 use crate::schema::change::{ChangeType, SchemaOutcome, named_keyspace, target_keyspace, with_table};
 use crate::schema::error::{config, invalid, syntax};
@@ -52,12 +53,10 @@ pub(in crate::schema) fn create(
     let index = build(owner, table, create, (class_name, options), take_id(&mut next_id)?)?;
     let is_same_part = |other: &&Arc<Index>| other.column == index.column && other.target == index.target;
     let mut siblings = table.indexes.iter().filter(is_same_part);
-    if let Some(twin) =
-        siblings.clone().find(|other| other.class_name == index.class_name && other.options == index.options)
-    {
+    if let Some(twin) = siblings.find(|other| other.class_name == index.class_name && other.options == index.options) {
         return existing(format!("Index {} is a duplicate of existing index {}", index.name, twin.name));
     }
-    if index.class == IndexClass::Sai && siblings.any(|other| other.class == IndexClass::Sai) {
+    if index.sai_siblings(table).any(|other| !index.complements(other)) {
         let column = index.column_name(table);
         return Err(invalid(format!(
             "Cannot create more than one storage-attached index on the same column: {column}"
@@ -66,10 +65,10 @@ pub(in crate::schema) fn create(
     if table.indexes.len() >= INDEXES_MAX {
         return Err(invalid(format!("Table '{keyspace}.{table_name}' cannot have more than {INDEXES_MAX} indexes")));
     }
-    let mut changed = Table::clone(table);
+    let (mut changed, warning) = (Table::clone(table), index.equals_warning(table));
     changed.add_index(index);
     let next = Schema { next_table_id: next_id, ..with_table(schema, changed) };
-    Ok(SchemaOutcome::table(next, ChangeType::Updated, keyspace, table_name))
+    Ok(SchemaOutcome::table(next, ChangeType::Updated, keyspace, table_name).with_warnings(Vec::from_iter(warning)))
 }
 
 /// The entries of WITH OPTIONS.
@@ -116,7 +115,7 @@ fn build(
         Some(name) => return Err(config(format!("Illegal index name {}", name.name))),
         None => free_name(&default_name(&table.name, column), |name| keyspace.index(name).is_some()),
     };
-    let settings = Settings::of(class, column, target, &options)?;
+    let settings = Settings::of(class, column, target, &options, ANALYZER_VERSION)?;
     let class_name = class_name.map(str::to_owned);
     Ok(Index { id, name, column: column.id, target, class, class_name, options, settings })
 }

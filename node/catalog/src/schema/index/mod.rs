@@ -4,6 +4,7 @@
 
 mod analyzer;
 pub(super) mod change;
+mod equality;
 pub(super) mod record;
 mod settings;
 mod target;
@@ -122,6 +123,17 @@ impl Index {
             || self.class == IndexClass::Sai && self.options.contains_key(SEARCH_OPTION)
     }
 
+    /// The feature of this index of `table` that cannot be stored before format version 9.
+    pub(super) fn feature_of_version_9(&self, table: &Table) -> Option<&'static str> {
+        if self.settings.matches_equals.is_some() {
+            Some("The option equals_behaviour_when_analyzed")
+        } else if self.sai_siblings(table).next().is_some() {
+            Some("A second storage-attached index on a column")
+        } else {
+            (self.settings.analyzer_version() > 1).then_some("This analyzer")
+        }
+    }
+
     /// The analyser of an index that lists words: one with the option `index_analyzer`, or with SASI's StandardAnalyzer.
     pub fn word_analyzer(&self) -> Option<&Arc<WordAnalyzer>> {
         self.settings.words.as_ref()
@@ -176,6 +188,29 @@ impl Schema {
                 }
             }
         }
+    }
+
+    /// Gives new indexes version 1 of their analyser where that version has it, for a cluster that writes a format version below 9.
+    /// Returns the warnings for the client.
+    #[doc(hidden)]
+    pub fn use_first_analyzers(&mut self) -> Vec<String> {
+        let is_newer = |index: &Arc<Index>| index.settings.analyzer_version() > 1;
+        let has_newer = |table: &Arc<Table>| table.indexes.iter().any(is_newer);
+        let mut warnings = Vec::new();
+        for keyspace in self.keyspaces.values_mut().filter(|keyspace| keyspace.tables.values().any(has_newer)) {
+            let tables = Arc::make_mut(keyspace).tables.values_mut().filter(|table| has_newer(table));
+            for index in tables.flat_map(|table| &mut Arc::make_mut(table).indexes).filter(|index| is_newer(index)) {
+                let option = index.options.get(words::ANALYZER_OPTION);
+                let Some(first) = option.and_then(|option| WordAnalyzer::of_sai(option, 1).ok()) else { continue };
+                Arc::make_mut(index).settings.words = Some(Arc::new(first));
+                warnings.push(format!(
+                    "Until all nodes are upgraded, a new index gets the analyzer of the previous release, which needs accents and \
+                     finds no emoji. To change that after the upgrade, drop the index {} and create it again",
+                    index.name
+                ));
+            }
+        }
+        warnings
     }
 }
 

@@ -8,6 +8,7 @@ use starling_model::index::IndexId;
 use starling_model::model::ColumnId;
 
 use super::settings::Settings;
+use super::words::ANALYZER_VERSION;
 use super::{Index, IndexClass, IndexTarget, VectorSearch};
 use crate::schema::Table;
 
@@ -47,7 +48,8 @@ impl IndexRecord {
         let column = table.column_by_id(ColumnId(column)).ok_or_else(|| format!("index {name} has no column"))?;
         let wrong = |error| format!("index {name}: {error}");
         let class = IndexClass::named(class_name.as_deref()).map_err(wrong)?;
-        let mut settings = Settings::of(class, column, target, &options).map_err(wrong)?;
+        let known_version = analyzer_version.clamp(1, ANALYZER_VERSION);
+        let mut settings = Settings::of(class, column, target, &options, known_version).map_err(wrong)?;
         if analyzer_version != settings.analyzer_version() {
             return Err(format!("index {name} needs version {analyzer_version} of its analyzer"));
         }

@@ -7,7 +7,8 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_model::index::Similarity;
 
-use super::words::{ANALYZER_OPTION, ANALYZER_VERSION};
+use super::equality::{EQUALS_OPTION, equals_option};
+use super::words::ANALYZER_OPTION;
 use super::{Analyzer, IndexClass, IndexTarget, SasiMode, VectorSearch, WordAnalyzer};
 use crate::schema::error::{config, invalid};
 use crate::schema::property::PropertyValue;
@@ -32,18 +33,27 @@ pub(super) struct Settings {
     pub mode: Option<SasiMode>,
     /// `Exact` for an index that is not on a vector.
     pub search: VectorSearch,
+    /// Whether `=` goes through the analyser, if an option says so.
+    pub matches_equals: Option<bool>,
 }
 
 impl Settings {
     pub fn analyzer_version(&self) -> u8 {
-        if self.words.is_some() { ANALYZER_VERSION } else { 0 }
+        self.words.as_ref().map_or(0, |words| words.version)
     }
 
     /// Interprets the options. This also runs when a stored schema is read, so it must keep accepting what a release has accepted.
-    pub fn of(class: IndexClass, column: &Column, target: IndexTarget, options: &Options) -> Result<Self, CqlError> {
+    /// `version` is that of the analyser of words.
+    pub fn of(
+        class: IndexClass,
+        column: &Column,
+        target: IndexTarget,
+        options: &Options,
+        version: u8,
+    ) -> Result<Self, CqlError> {
         match class {
             IndexClass::Legacy => Ok(Settings::default()),
-            IndexClass::Sai => sai(column, target, options),
+            IndexClass::Sai => sai(column, target, options, version),
             IndexClass::Sasi => sasi(column, options),
         }
     }
@@ -53,8 +63,9 @@ fn is_text(cql_type: &CqlType) -> bool {
     matches!(cql_type, CqlType::Text | CqlType::Ascii)
 }
 
-fn sai(column: &Column, target: IndexTarget, options: &Options) -> Result<Settings, CqlError> {
-    let is_known = |name: &&str| SAI_TEXT_OPTIONS.contains(name) || SAI_VECTOR_OPTIONS.contains(name);
+fn sai(column: &Column, target: IndexTarget, options: &Options, version: u8) -> Result<Settings, CqlError> {
+    let is_known =
+        |name: &&str| *name == EQUALS_OPTION || SAI_TEXT_OPTIONS.contains(name) || SAI_VECTOR_OPTIONS.contains(name);
     let unknown: Vec<&str> = options.keys().map(String::as_str).filter(|name| !is_known(name)).collect();
     if !unknown.is_empty() {
         let names = unknown.join(", ");
@@ -62,7 +73,9 @@ fn sai(column: &Column, target: IndexTarget, options: &Options) -> Result<Settin
     }
     let cql_type = target.term_type(&column.cql_type);
     let analyzer = sai_analyzer(column, target, options)?;
-    let words = options.get(ANALYZER_OPTION).map(|option| WordAnalyzer::of_sai(option).map(Arc::new)).transpose()?;
+    let words =
+        options.get(ANALYZER_OPTION).map(|option| WordAnalyzer::of_sai(option, version).map(Arc::new)).transpose()?;
+    let matches_equals = equals_option(options, analyzer.is_some() || words.is_some(), target)?;
     let has_blob_keys =
         target == IndexTarget::Entries && *IndexTarget::Keys.term_type(&column.cql_type) == CqlType::Blob;
     if *cql_type == CqlType::Blob || has_blob_keys {
@@ -79,7 +92,7 @@ fn sai(column: &Column, target: IndexTarget, options: &Options) -> Result<Settin
         _ => None,
     };
     let search = if similarity.is_some() { sai_search(options)? } else { VectorSearch::Exact };
-    Ok(Settings { analyzer, words, similarity, mode: None, search })
+    Ok(Settings { analyzer, words, similarity, mode: None, search, matches_equals })
 }
 
 fn sai_search(options: &Options) -> Result<VectorSearch, CqlError> {

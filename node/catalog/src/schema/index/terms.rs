@@ -176,7 +176,14 @@ impl ColumnTerms {
     /// Reports the terms of a value that has the order-preserving encoding. For text, that encoding is the text itself.
     fn analyse(&self, ordered: &[u8], found: &mut dyn FnMut(&[u8])) {
         if let Some(words) = &self.words {
-            words.for_each_word(&String::from_utf8_lossy(ordered), |word| found(word.as_bytes()));
+            let mut has_words = false;
+            words.for_each_word(&String::from_utf8_lossy(ordered), |word| {
+                has_words = true;
+                found(word.as_bytes());
+            });
+            if let Some(term) = words.term_without_words().filter(|_| !has_words) {
+                found(term.as_bytes());
+            }
         } else if let Some(analyzer) = &self.analyzer
             && let Ok(text) = std::str::from_utf8(ordered)
         {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use starling_catalog::schema::name::quote_name;
-use starling_catalog::schema::{Index, IndexTarget, Table};
+use starling_catalog::schema::{Index, IndexClass, IndexTarget, Table};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 use starling_model::index::{IndexLookup, Lookup, TermRange, TextQuestion};
@@ -21,11 +21,37 @@ use crate::plan::names::TableInfo;
 /// condition means.
 fn index_for<'a>(info: &'a TableInfo, column: usize, condition: &Condition) -> Option<&'a Index> {
     let indexes = info.table.indexes_on(info.column(column).id).map(|index| &**index);
-    indexes.filter(|index| answers(index, condition)).min_by_key(|index| (!index.is_text(), is_exact(index)))
+    indexes
+        .filter(|index| answers(index, &info.table, condition))
+        .min_by_key(|index| (!index.is_text(), is_exact(index)))
 }
 
 fn is_exact(index: &Index) -> bool {
     index.analyzer().is_none() && index.word_analyzer().is_none()
+}
+
+/// Whether an index answers `:`. One that only ignores case or accents compares the whole text, as in DataStax Enterprise.
+fn answers_words(index: &Index) -> bool {
+    index.is_text()
+        || index.class == IndexClass::Sai && index.target == IndexTarget::Value && index.analyzer().is_some()
+}
+
+/// Checks that `:` can be used on a column.
+pub(crate) fn check_words(info: &TableInfo, column: usize) -> Result<(), CqlError> {
+    match info.table.indexes_on(info.column(column).id).any(|index| answers_words(index)) {
+        true => Ok(()),
+        false => text_index(info, column, "The operator :").map(drop),
+    }
+}
+
+/// The warning for a restriction with `=` or `!=` that a text index turns into a search for words.
+pub(crate) fn equals_warning(info: &TableInfo, restriction: &Restriction) -> Option<String> {
+    let (&[column], condition @ Condition::AcceptedValues(_)) =
+        (&restriction.columns[..], restriction.demand.positive())
+    else {
+        return None;
+    };
+    index_for(info, column, condition)?.equals_warning(&info.table)
 }
 
 /// The text index of a column. `feature` names the part of the statement that needs it.
@@ -49,11 +75,13 @@ pub(crate) fn text_index<'a>(info: &'a TableInfo, column: usize, feature: &str) 
     })
 }
 
-/// As in Cassandra, ranges compare exact text, and so does equality if a SASI analyser splits the text. On a text index, `=` means `:`.
-fn answers(index: &Index, condition: &Condition) -> bool {
+/// As in Cassandra, ranges compare exact text, and so does equality if a SASI analyser splits the text.
+/// On a text index that takes `=`, it means `:`.
+fn answers(index: &Index, table: &Table, condition: &Condition) -> bool {
     let has_values = matches!(index.target, IndexTarget::Value | IndexTarget::Full) && index.similarity().is_none();
     match condition {
-        Condition::Words(_) => index.is_text(),
+        Condition::Words(_) => answers_words(index),
+        Condition::AcceptedValues(_) if !index.takes_equals(table) => false,
         _ if index.is_text() => matches!(condition, Condition::AcceptedValues(AcceptedValues::One(_))),
         Condition::AcceptedValues(_) => {
             has_values
@@ -113,6 +141,11 @@ pub(crate) fn candidates(
 ) -> Option<(Breadth, IndexLookup)> {
     let (index, table) = (index_of(info, restriction)?, &*info.table);
     let only = |value: &Bytes| TermRange::only(index.term(table, value));
+    if index.word_analyzer().is_some()
+        && let Some(text) = predicate.exact_value()
+    {
+        return Some((Breadth::Element, IndexLookup { index: index.id, lookup: exact_text_lookup(index, text)? }));
+    }
     let element = |wanted: &Wanted| match wanted {
         Wanted::Value(value) => Lookup::Ranges(vec![only(value)]),
         Wanted::Text(pattern) => text_lookup(pattern).1,
@@ -139,6 +172,22 @@ pub(crate) fn candidates(
         }
     };
     Some((breadth, IndexLookup { index: index.id, lookup }))
+}
+
+/// Asks an index of words for a text that is compared exactly; `None` if the index does not list that text.
+fn exact_text_lookup(index: &Index, text: &[u8]) -> Option<Lookup> {
+    let (analyzer, mut longest) = (index.word_analyzer()?, String::new());
+    analyzer.for_each_word(&String::from_utf8_lossy(text), |word| {
+        if word.len() > longest.len() {
+            word.clone_into(&mut longest);
+        }
+    });
+    let term = if longest.is_empty() { Bytes::from(analyzer.term_without_words()?) } else { Bytes::from(longest) };
+    Some(if index.is_text() {
+        TextQuestion::All(vec![term]).lookup()
+    } else {
+        Lookup::Ranges(vec![TermRange::only(term)])
+    })
 }
 
 fn values_breadth(count: usize) -> Breadth {

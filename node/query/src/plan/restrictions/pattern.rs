@@ -109,6 +109,12 @@ impl Pattern {
         Ok(Pattern { anchor, texts, analysis })
     }
 
+    /// The pattern for the texts that equal one of these; `None` if they have to be compared exactly. A text must equal itself, even
+    /// if it has no words or too many.
+    pub fn of_equals<'a>(wanted: impl IntoIterator<Item = &'a [u8]>, analysis: Analysis) -> Option<Pattern> {
+        Pattern::new(Anchor::Whole, wanted, analysis).ok().filter(|pattern| !pattern.texts.is_empty())
+    }
+
     /// Whether a text in wire format matches.
     pub fn matches(&self, wire: &[u8]) -> bool {
         let value = String::from_utf8_lossy(wire);

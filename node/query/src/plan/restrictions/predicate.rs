@@ -60,11 +60,9 @@ impl Predicate {
         Ok(match restriction.demand.positive() {
             Condition::AcceptedValues(choice) => {
                 let options = alternatives(info, columns, choice, environment, Use::Filter)?;
-                match analyzer {
-                    Some(analyzer) => {
-                        let texts = options.iter().flatten().map(|text| &text[..]);
-                        Predicate::Text(Pattern::new(Anchor::Whole, texts, analyzer)?)
-                    }
+                let texts = options.iter().flatten().map(|text| &text[..]);
+                match analyzer.and_then(|analyzer| Pattern::of_equals(texts, analyzer)) {
+                    Some(pattern) => Predicate::Text(pattern),
                     None => Predicate::AnyOf(options),
                 }
             }
@@ -75,19 +73,28 @@ impl Predicate {
                 Predicate::Text(Pattern::new(Anchor::Whole, [&value(term)?[..]], analysis)?)
             }
             Condition::Like(term) => Predicate::Text(Pattern::like(&value(term)?, analyzer)?),
-            Condition::Contains(term) => Predicate::Contains(Wanted::new(value(term)?, analyzer)?),
-            Condition::ContainsKey(term) => Predicate::ContainsKey(Wanted::new(value(term)?, analyzer)?),
+            Condition::Contains(term) => Predicate::Contains(Wanted::new(value(term)?, analyzer)),
+            Condition::ContainsKey(term) => Predicate::ContainsKey(Wanted::new(value(term)?, analyzer)),
             Condition::Entry { key, value: term } => Predicate::Entry { key: value(key)?, value: value(term)? },
             Condition::Not(_) => return Err(CqlError::Server("a condition is negated twice".to_owned())),
         })
     }
+
+    /// The only value or element that matches, if it is compared exactly.
+    pub fn exact_value(&self) -> Option<&Bytes> {
+        match self {
+            Predicate::AnyOf(options) if options.len() == 1 => options[0].first(),
+            Predicate::Contains(Wanted::Value(value)) | Predicate::ContainsKey(Wanted::Value(value)) => Some(value),
+            _ => None,
+        }
+    }
 }
 
 impl Wanted {
-    fn new(value: Bytes, analysis: Option<Analysis>) -> Result<Wanted, CqlError> {
-        match analysis {
-            Some(analysis) => Pattern::new(Anchor::Whole, [&value[..]], analysis).map(Wanted::Text),
-            None => Ok(Wanted::Value(value)),
+    fn new(value: Bytes, analysis: Option<Analysis>) -> Wanted {
+        match analysis.and_then(|analysis| Pattern::of_equals([&value[..]], analysis)) {
+            Some(pattern) => Wanted::Text(pattern),
+            None => Wanted::Value(value),
         }
     }
 }

@@ -5,7 +5,7 @@ use starling_cql_lite::ast::{self, Operator, RelationKind};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::types::CqlType;
 
-use super::indexes::text_index;
+use super::indexes::check_words;
 use super::operand::{AcceptedValues, Operand, column_choice, tuple_choice, tuple_columns, tuple_operand};
 use crate::plan::errors::invalid;
 use crate::plan::expressions::composite::element_receiver;
@@ -260,7 +260,7 @@ fn comparison(
     let info = terms.info;
     let index = info.find(column)?;
     if let Some(text) = value.as_words() {
-        text_index(info, index, "The operator :")?;
+        check_words(info, index)?;
         return Ok((vec![index], Condition::Words(terms.prepare(text, &Receiver::column(info, index))?)));
     }
     check_operator(info, index, operator)?;

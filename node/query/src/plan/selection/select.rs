@@ -20,6 +20,7 @@ use crate::plan::errors::invalid;
 use crate::plan::expressions::term::{Term, Terms};
 use crate::plan::keys::ClusteringLayout;
 use crate::plan::names::TableInfo;
+use crate::plan::restrictions::indexes::equals_warning;
 use crate::plan::restrictions::relation::Relations;
 use crate::plan::restrictions::restriction::{Purpose, Restrictions};
 use crate::plan::variables::{Receiver, Variables};
@@ -84,16 +85,16 @@ impl SelectPlan {
 
     /// Warnings for the client.
     pub fn warnings(&self) -> Vec<String> {
-        let warning = if !self.aggregates() {
-            return Vec::new();
-        } else if !self.restrictions.names_partitions() {
-            "Aggregation query used without partition key"
-        } else if self.restrictions.has_partition_in() {
-            "Aggregation query used on multiple partition keys (IN restriction)"
-        } else {
-            return Vec::new();
-        };
-        vec![warning.to_owned()]
+        let mut warnings = Vec::new();
+        if self.aggregates() && !self.restrictions.names_partitions() {
+            warnings.push("Aggregation query used without partition key".to_owned());
+        } else if self.aggregates() && self.restrictions.has_partition_in() {
+            warnings.push("Aggregation query used on multiple partition keys (IN restriction)".to_owned());
+        }
+        for filter in &self.restrictions.filters {
+            warnings.extend(equals_warning(&self.info, filter).filter(|warning| !warnings.contains(warning)));
+        }
+        warnings
     }
 }
 

@@ -2,6 +2,8 @@
 
 use proptest::prelude::*;
 use starling_planted::shrink_limits;
+use starling_storage::index::{Narrowing, SearchGoal};
+use starling_storage::model::ReadCommand;
 
 use super::indexed_reads::{small_limits, style};
 use super::replicas::{BOTH, Replicas, Style};
@@ -281,4 +283,113 @@ fn a_wide_partition_is_searched_in_both_orders() {
         };
         assert_eq!(rows("t", "body : 'pot tea'"), rows("u", "body = 'tea pot'"));
     }
+}
+
+fn titles(indexes: &[&str]) -> Replicas {
+    let mut replicas = Replicas::new("(k int PRIMARY KEY, title text, tags set<text>)", indexes);
+    for (k, title) in ["It", "Dune", "Children of Dune", "DUNE", "?", ""].iter().enumerate() {
+        replicas.write(BOTH, &format!("INSERT INTO $ (k, title, tags) VALUES ({k}, '{title}', {{'{title}'}})"));
+    }
+    replicas.settle();
+    replicas
+}
+
+#[test]
+fn a_text_equals_itself() {
+    let mut replicas = titles(&[&format!("(title) {TEXT_INDEX}"), &format!("(tags) {TEXT_INDEX}")]);
+    let long = Vec::from_iter((0..2_000).map(|number| format!("w{number}"))).join(" ");
+    replicas.write(BOTH, &format!("INSERT INTO $ (k, title, tags) VALUES (6, '{long}', {{'{long}'}})"));
+    for (text, expected) in [("It", "0"), ("?", "4"), ("", "5"), ("The", ""), (&long, "6")] {
+        for relation in ["title =", "tags CONTAINS"] {
+            assert_eq!(keys(&replicas, &format!("WHERE {relation} '{text}'")), expected, "{relation} {text:.9}");
+            assert!(replicas.commands.borrow().iter().all(|command| command.narrowing.is_some()), "a scan");
+        }
+    }
+    assert_eq!(keys(&replicas, "WHERE title != 'It' ALLOW FILTERING"), "1 2 3 4 5 6");
+    assert_eq!(keys(&replicas, "WHERE title : 'It'"), "");
+    // An index of the previous release does not list the texts without words.
+    replicas.merged.schema.use_first_analyzers();
+    assert_eq!(keys(&replicas, "WHERE title = 'It'"), "0");
+    assert!(replicas.commands.borrow().iter().all(|command| command.narrowing.is_none()));
+}
+
+#[test]
+fn the_indexes_of_a_column_decide_what_equals_and_the_colon_mean() {
+    let with = |options: &str| format!("(title) USING 'sai' WITH OPTIONS = {{{options}}}");
+    let behaving =
+        |options: &str, value: &str| with(&format!("{options}, 'equals_behaviour_when_analyzed': '{value}'"));
+    let (english, ignoring_case) = ("'index_analyzer': 'english'", "'case_sensitive': 'false'");
+    let (text, folded, exact) = (with(english), with(ignoring_case), "(title) USING 'sai'".to_owned());
+    // No rows stand for a query that needs ALLOW FILTERING.
+    for (indexes, equal, warns, matching) in [
+        (vec![text.clone()], "1 2 3", true, "1 2 3"),
+        (vec![text.clone(), exact.clone()], "1", false, "1 2 3"),
+        (vec![text.clone(), "(title)".to_owned()], "1", false, "1 2 3"),
+        (vec![text.clone(), folded.clone()], "1 3", false, "1 2 3"),
+        (vec![behaving(english, "MATCH"), exact.clone()], "1 2 3", false, "1 2 3"),
+        (vec![behaving(english, "unsupported")], "", false, "1 2 3"),
+        (vec![folded], "1 3", false, "1 3"),
+        (vec![behaving(ignoring_case, "unsupported")], "", false, "1 3"),
+        (vec![behaving(ignoring_case, "unsupported"), exact], "1", false, "1 3"),
+    ] {
+        let replicas = titles(&Vec::from_iter(indexes.iter().map(String::as_str)));
+        match replicas.merged.prepare("SELECT k FROM t WHERE title = 'Dune'") {
+            Ok(prepared) => {
+                let found = (keys(&replicas, "WHERE title = 'Dune'"), prepared.warnings().len());
+                assert_eq!(found, (equal.to_owned(), usize::from(warns)), "{indexes:?}");
+            }
+            Err(error) => {
+                assert!(equal.is_empty() && error.to_string().contains("ALLOW FILTERING"), "{indexes:?}: {error}");
+                assert_eq!(keys(&replicas, "WHERE title = 'Dune' ALLOW FILTERING"), "1");
+            }
+        }
+        assert_eq!(keys(&replicas, "WHERE title : 'dune'"), matching, "{indexes:?}");
+        assert!(replicas.merged.prepare("SELECT k FROM t WHERE title : 'dune'").unwrap().warnings().is_empty());
+    }
+    let mut released = titles(&[&text, "(title)"]);
+    released.merged.schema.use_first_analyzers();
+    assert_eq!(keys(&released, "WHERE title = 'Dune'"), "1 2 3");
+}
+
+/// Two replicas answer, so they cannot apply the filter to their best rows. Reading all rows of the tenant is always possible, so no
+/// search may cost much more.
+#[test]
+fn the_cost_of_a_filtered_ranking_has_no_cliff() {
+    const TENANTS: [usize; 5] = [900, 1_200, 1_700, 2_200, 6_000];
+    let columns = "(k int, c int, tenant int, body text, v vector<float, 2>, PRIMARY KEY (k, c))";
+    let exact = "(v) USING 'sai' WITH OPTIONS = {'search': 'exact'}";
+    let mut replicas = Replicas::new(columns, &[&format!("(body) {TEXT_INDEX}"), "(tenant)", exact]);
+    let tenants = Vec::from_iter(TENANTS.iter().flat_map(|rows| std::iter::repeat_n(*rows, *rows)));
+    for (k, chunk) in tenants.chunks(100).enumerate() {
+        let insert = |(c, tenant): (usize, &usize)| {
+            let mixed = (k * 100 + c) * 7_919 % 12_007;
+            let body = format!("{}{}", "tea ".repeat(1 + mixed % 5), "x ".repeat(mixed % 23));
+            format!("INSERT INTO $ (k, c, tenant, body, v) VALUES ({k}, {c}, {tenant}, '{body}', [1, {mixed}e-4]);")
+        };
+        replicas.write(
+            BOTH,
+            &format!("BEGIN BATCH {} APPLY BATCH", String::from_iter(chunk.iter().enumerate().map(insert))),
+        );
+    }
+    replicas.settle();
+    // The rows that the replicas rank, and the rows that the coordinator reads.
+    let cost = |tenant: usize, order: &str| -> usize {
+        let cql = format!("SELECT tenant FROM t WHERE tenant = {tenant} ORDER BY {order} LIMIT 100");
+        assert_eq!(
+            replicas.select(&cql, Style { planners: &[0, 2], ..PLANNED }).unwrap(),
+            vec![tenant.to_string(); 100]
+        );
+        let rows = |command: &ReadCommand| match command.narrowing.as_deref() {
+            Some(Narrowing::Listed(listed)) => listed.iter().map(|partition| partition.slices.len()).sum(),
+            Some(Narrowing::Search(search)) if !matches!(search.goal, SearchGoal::Nearest(_)) => 0,
+            _ => command.row_limit as usize,
+        };
+        // The first command of a ranking by words asks only for statistics.
+        replicas.commands.borrow().iter().skip(usize::from(order.contains("BM25"))).map(rows).sum()
+    };
+    let by_words = TENANTS.map(|tenant| cost(tenant, "body BM25 OF 'tea'"));
+    assert!(by_words.iter().zip(TENANTS).all(|(cost, rows)| *cost <= rows.min(2_000)), "{by_words:?}");
+    // A vector index has no statistics, so the search needs one round to learn that the filter is selective.
+    let by_vector = TENANTS.map(|tenant| cost(tenant, "v ANN OF [1, 0]"));
+    assert!(by_vector.iter().zip(TENANTS).all(|(cost, rows)| *cost <= rows.min(2_000) + 2 * 816), "{by_vector:?}");
 }

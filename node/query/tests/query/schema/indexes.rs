@@ -36,6 +36,30 @@ fn names(table: &Table) -> Vec<&str> {
     table.indexes.iter().map(|index| index.name.as_str()).collect()
 }
 
+#[test]
+fn indexes_that_answer_different_queries_share_a_column_from_format_version_9_on() {
+    let [exact, folded, text] =
+        ["USING 'sai'", "$SAI {'case_sensitive': 'false'}", "$SAI {'index_analyzer': 'english'}"];
+    let apart = "$SAI {'case_sensitive': 'false', 'equals_behaviour_when_analyzed': 'UNSUPPORTED'}";
+    let create = |rest: &str| expand(&format!("CREATE INDEX ON t (w) {rest}"));
+    for (first, second, warns) in
+        [(text, exact, true), (exact, text, false), (folded, text, false), (apart, exact, false)]
+    {
+        let mut session = session();
+        assert_eq!(session.run(&create(first)).warnings.len(), usize::from(warns), "{first}");
+        assert!(session.run(&create(second)).warnings.is_empty(), "{second}");
+        session.schema.use_first_analyzers();
+        for version in [7, 8] {
+            assert!(session.schema.feature_newer_than(FormatVersion::new(version).unwrap()).is_some(), "{second}");
+        }
+    }
+    for (first, second) in [(exact, folded), (apart, folded), (text, "$SAI {'index_analyzer': 'standard'}")] {
+        let mut session = session();
+        session.run(&create(first));
+        assert_refused(&mut session, &create(second), INVALID, "more than one storage-attached index");
+    }
+}
+
 /// Indexes of every class, column kind and target, as DESCRIBE writes them.
 const INDEXES: [&str; 10] = [
     "CREATE INDEX a ON ks.t (values(l));",
@@ -183,6 +207,19 @@ fn wrong_options_are_refused() {
         ("(w) $SAI {'index_analyzer': 'standard', 'ascii': 'true'}", INVALID, "cannot be combined"),
         ("(v) $SAI {'index_analyzer': 'standard'}", INVALID, "CQL type int cannot be analyzed"),
         ("(d) $SAI {'index_analyzer': 'standard'}", INVALID, "not supported on primary key columns"),
+        ("(w) $SAI {'equals_behaviour_when_analyzed': 'match'}", INVALID, "needs an index with an analyzer"),
+        ("(w) $SAI {'ascii': 'true', 'equals_behaviour_when_analyzed': 'no'}", INVALID, "'match' or 'unsupported'"),
+        ("(l) $SAI {'ascii': 'true', 'equals_behaviour_when_analyzed': 'unsupported'}", INVALID, "for a collection"),
+        (
+            r#"(w) $SAI {'index_analyzer': '{"filters": [{"name": "stop", "args": {"language": 1}}]}'}"#,
+            INVALID,
+            "french",
+        ),
+        (
+            r#"(w) $SAI {'index_analyzer': '{"filters": [{"name": "stop", "args": {"language": "pl"}}]}'}"#,
+            INVALID,
+            "for this",
+        ),
         ("(w) $SAI {'index_analyzer': '{'}", INVALID, "is not valid JSON"),
         (r#"(w) $SAI {'index_analyzer': '{"tokenizer": {"name": "ngram"}}'}"#, INVALID, "The tokenizer 'ngram'"),
         (r#"(w) $SAI {'index_analyzer': '{"filters": [{"name": "synonym"}]}'}"#, INVALID, "The filter 'synonym'"),

@@ -1,8 +1,7 @@
 //! The words that analysers find. They are a stored format.
 
-use std::sync::Arc;
-
-use starling_catalog::schema::WordAnalyzer;
+use starling_catalog::schema::Schema;
+use starling_format::{FormatVersion, record};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::plan::support::Db;
@@ -11,16 +10,82 @@ const LANGUAGES: &str = "arabic armenian azerbaijani basque catalan czech danish
     greek hindi hungarian indonesian irish italian lithuanian nepali norwegian persian polish portuguese romanian russian serbian sesotho \
     spanish swedish tamil turkish ukrainian yiddish";
 
-fn analyzer(option: &str) -> Arc<WordAnalyzer> {
+const RELEASED: FormatVersion = FormatVersion::new(8).unwrap();
+
+fn schema(option: &str) -> Schema {
     let index = format!("CREATE INDEX ON t (body) USING 'sai' WITH OPTIONS = {{'index_analyzer': '{option}'}}");
-    let db = Db::new(&["CREATE TABLE t (k int PRIMARY KEY, body text)", &index]);
-    db.schema.keyspaces["ks"].tables["t"].indexes[0].word_analyzer().unwrap().clone()
+    Db::new(&["CREATE TABLE t (k int PRIMARY KEY, body text)", &index]).schema
+}
+
+/// The schema as this release reads it from a cluster of the previous release.
+fn released_schema(option: &str) -> Schema {
+    let mut schema = schema(option);
+    assert_eq!(schema.feature_newer_than(RELEASED), Some("This analyzer"));
+    assert_eq!(schema.use_first_analyzers().len(), 1);
+    assert_eq!(schema.feature_newer_than(RELEASED), None);
+    let read: Schema = record::decode(&record::encode(RELEASED, &schema).unwrap()).unwrap();
+    record::decode(&record::encode(FormatVersion::NEWEST, &read).unwrap()).unwrap()
+}
+
+fn words_in(schema: &Schema, text: &str) -> String {
+    let (analyzer, mut words) = (schema.keyspaces["ks"].tables["t"].indexes[0].word_analyzer().unwrap(), Vec::new());
+    analyzer.for_each_word(text, |word| words.push(word.to_owned()));
+    words.join("|")
 }
 
 fn words(option: &str, text: &str) -> String {
-    let mut words = Vec::new();
-    analyzer(option).for_each_word(text, |word| words.push(word.to_owned()));
-    words.join("|")
+    words_in(&schema(option), text)
+}
+
+fn described(filters: &str) -> String {
+    format!(r#"{{"tokenizer": "standard", "filters": [{filters}]}}"#)
+}
+
+#[test]
+fn what_people_type_has_the_words_of_the_text() {
+    let french = r#"{"name": "snowballPorter", "args": {"language": "French"}}"#;
+    let stop = r#"{"name": "stop", "args": {"language": "fr"}}"#;
+    let first = described(&format!(r#""lowercase", "elision", {stop}, "asciifolding", {french}"#));
+    let last = described(&format!(r#""lowercase", {french}, "asciifolding""#));
+    let polish =
+        described(r#""lowercase", "asciifolding", {"name": "snowballporter", "args": {"language": "polish"}}"#);
+    for (option, text, typed) in [
+        ("french", "élève école hôpital cœur Noël français", "eleve ecole hopital coeur noel francais"),
+        ("french", "Élèves, écoles, hôpitaux, mangées, premières", "eleve ecole hopital manger premier"),
+        ("french", "C'est l’été qu'il préfère", "il prefere l'ete"),
+        ("portuguese", "informação coração possível você pão", "informacao coracao possivel voce pao"),
+        ("portuguese", "informações nações aviões possíveis", "informacao nacao aviao possivel"),
+        ("spanish", "economía información canción comió precios", "economia informacion canciones comer precio"),
+        ("italian", "l'università dell'arte e un'altra città", "universita arte altra citta"),
+        ("catalan", "l'informació ciències", "informacio ciencia"),
+        ("german", "Café Häuser Straße", "cafe haus strasse"),
+        ("dutch", "coöperatie café", "cooperatie cafe"),
+        ("english", "it is raining", "It’s raining"),
+        ("english", "we are naïve, they will not stop, it can not rain", "we're naive, they won't stop, it can't rain"),
+        ("standard", "I ❤\u{fe0f} tea🍵 👍🏽", "i ❤ tea 🍵👍"),
+        (&first, "l'élève mangée", "eleves manger"),
+        (&last, "élève mangée", "eleves mangee"),
+        (&polish, "Łódź", "lodz"),
+    ] {
+        assert_eq!(words(option, typed), words(option, text), "{option}");
+        assert!(!words(option, text).is_empty(), "{text}");
+    }
+    for (option, text, expected) in [
+        ("standard", "🎉🎉 🇫🇷 👩\u{200d}🚀, € ®", "🎉|🎉|🇫🇷|👩\u{200d}🚀"),
+        ("spanish", "año ano té te", "año|ano|te"),
+        ("swedish", "får far", "får|far"),
+    ] {
+        assert_eq!(words(option, text), expected);
+    }
+}
+
+#[test]
+fn a_filter_of_version_2_needs_format_version_9() {
+    let mut schema = schema(&described(r#""snowballporter""#));
+    assert!(schema.use_first_analyzers().is_empty());
+    assert_eq!(schema.feature_newer_than(RELEASED), Some("This analyzer"));
+    let read: Schema = record::decode(&record::encode(FormatVersion::NEWEST, &schema).unwrap()).unwrap();
+    assert_eq!(words_in(&read, "teas 🍵"), "tea|🍵");
 }
 
 #[test]
@@ -57,13 +122,17 @@ fn long_words_stay_distinct_and_become_short() {
 
 /// If this fails, a crate has changed its output, and existing indexes would miss rows. See `ANALYZER_VERSION`.
 #[test]
-fn the_output_of_version_1_never_changes() {
+fn the_output_of_a_version_never_changes() {
     let text = "The generously running organisations' skies; les chevaux de l'hôpital mangeaient; die größeren Häuser und Zeitungen; \
         los niños cantaban rápidamente; as nações falavam; gli amici parlavano; de huizen werden gebouwd; husene och flickorna; \
         taloissamme; házakban; kitaplarımızdan; městech; książkami; namuose; copiilor; mempermainkan; etxeetan; hundojn; \
         красивыми книгами и; українськими містами; градовима; ανθρώπων οδός; տներում; المكتبات والمدارس; کتاب‌ها; לערנען; लड़कियों; \
         வீடுகளில்; 東京タワー; ไทย; 1,000.5 a_b x@y.z 🙂";
-    let line = |option| format!("{option} {:016x}\n", xxh3_64(words(option, text).as_bytes()));
-    let all: String = LANGUAGES.split(' ').chain(["standard", "whitespace"]).map(line).collect();
-    assert_eq!(all, include_str!("words-version-1.txt"));
+    let all = |schema: fn(&str) -> Schema| -> String {
+        let line = |option| format!("{option} {:016x}\n", xxh3_64(words_in(&schema(option), text).as_bytes()));
+        LANGUAGES.split(' ').chain(["standard", "whitespace"]).map(line).collect()
+    };
+    assert_eq!(all(released_schema), include_str!("words-version-1.txt"));
+    let path = format!("{}/tests/query/schema/words-version-2.txt", std::env::var("CARGO_MANIFEST_DIR").unwrap());
+    assert_eq!(all(schema), std::fs::read_to_string(path).unwrap());
 }
