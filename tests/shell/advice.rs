@@ -70,3 +70,17 @@ fn the_sample_survives_a_stopped_node_and_an_error_names_that_node() {
     });
     assert!(shell.ok("SELECT * FROM sample.moons").contains("(13 rows)"));
 }
+
+#[test]
+fn a_script_may_have_comments_with_a_hash_and_a_copy_without_a_semicolon() {
+    let shell = Shell::start("shell-hash", "CREATE TABLE t (k int PRIMARY KEY, v text)");
+    let script = "TRUNCATE t;\n# it's a comment\nINSERT INTO t (k, v) # here; too\nVALUES (1, '# a'); #end\n\
+                  COPY t TO STDOUT WITH HEADER = true\nCONSISTENCY ALL\nINSERT INTO t (k, v) VALUES (2, 'b');\n";
+    shell.write("script.cql", script);
+    let piped = format!("{script}COPY t FROM STDIN\n3,#c\n\\.\n");
+    for (arguments, input, rows) in [(&["-f", "script.cql"][..], "", 2), (&[], &piped, 3)] {
+        let ended = super::ended(&mut shell.command(arguments), input.as_bytes());
+        assert!(ended.code == Some(0) && ended.stdout.contains("k,v\n1,# a\n"), "{ended:?}");
+        assert_eq!(shell.rows("SELECT * FROM t").len(), rows);
+    }
+}

@@ -75,6 +75,11 @@ struct Job {
     resumable: checkpoint::Resumable,
 }
 
+/// Whether a text is a whole COPY statement. Further options could still follow it.
+pub(crate) fn is_whole(text: &str) -> bool {
+    CopyStatement::parse(text).is_ok()
+}
+
 /// Runs a COPY statement. `script` has the data of `FROM STDIN` if it is the standard input itself.
 pub(crate) async fn run(shell: &mut Shell, text: &str, script: &mut Script) -> Result<(), Failure> {
     if !(script.is_stdin() && statement::reads_stdin(text)) {

@@ -1,12 +1,13 @@
 //! Finds where statements and commands end. A statement ends with a semicolon. A command also ends with its line.
+//! CQL has no comments with `#`, but people write them, so the shell leaves them out.
 
 use std::ops::Range;
 
 use starling_cql_lite::lexer::{Lexer, Token, TokenKind};
 use starling_cql_lite::parser::{split_statements, syntax_error};
 
-use crate::command;
 use crate::language::STATEMENT_WORDS;
+use crate::{command, copy};
 
 /// The first statement or command of a text.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,45 +21,111 @@ pub(super) struct Found {
     pub is_complete: bool,
 }
 
+/// The tokens of a text, without its comments that begin with `#`.
+struct Tokens<'a> {
+    text: &'a str,
+    /// The offset at which the lexer has begun.
+    start: usize,
+    lexer: Lexer<'a>,
+    /// Whether a token of a statement has been read.
+    is_inside: bool,
+    comments: Vec<Range<usize>>,
+}
+
+impl<'a> Tokens<'a> {
+    fn new(text: &'a str) -> Self {
+        Tokens { text, start: 0, lexer: Lexer::new(text), is_inside: false, comments: Vec::new() }
+    }
+
+    fn next(&mut self) -> Token {
+        loop {
+            let mut token = self.lexer.next_token();
+            (token.start, token.end) = (self.start + token.start, self.start + token.end);
+            let Some(length) = self.comment_at(token.start) else {
+                self.is_inside |= token.kind != TokenKind::Semicolon;
+                return token;
+            };
+            self.start = token.start + length;
+            self.lexer = Lexer::new(&self.text[self.start..]);
+            self.comments.push(token.start..self.start);
+        }
+    }
+
+    /// The length of the comment that begins here. In `color = #fff;`, the `#` is a mistake that must not hide the semicolon.
+    fn comment_at(&self, at: usize) -> Option<usize> {
+        let (before, rest) = self.text.split_at(at);
+        let comment = rest.strip_prefix('#')?.split(['\n', '\r']).next()?;
+        let begins_line = before.trim_end_matches([' ', '\t']).ends_with(['\n', '\r']);
+        let stands_alone = comment.chars().next().is_none_or(|next| next.is_whitespace() || next == '#');
+        (!self.is_inside || begins_line || stands_alone).then_some(comment.len() + 1)
+    }
+
+    /// A part of the text that has been read, with spaces for these comments.
+    fn without_comments(&self, part: Range<usize>) -> String {
+        let mut text = self.text[part.clone()].to_owned();
+        for comment in self.comments.iter().filter(|comment| part.contains(&comment.start)) {
+            text.replace_range(comment.start - part.start..comment.end - part.start, &" ".repeat(comment.len()));
+        }
+        text
+    }
+}
+
+/// The text of an item, with spaces for its comments that begin with `#`.
+pub(super) fn without_comments(item: &str) -> String {
+    let mut tokens = Tokens::new(item);
+    if item.contains('#') {
+        while tokens.next().kind != TokenKind::Eof {}
+    }
+    tokens.without_comments(0..item.len())
+}
+
 fn is_word(text: &str, token: Token, word: &str) -> bool {
     token.kind == TokenKind::Word && text[token.start..token.end].eq_ignore_ascii_case(word)
 }
 
 /// The first item of a text; `None` if it has only white space, comments and semicolons.
 pub(super) fn first_item(text: &str) -> Option<Found> {
-    let mut lexer = Lexer::new(text);
-    let first = std::iter::repeat_with(|| lexer.next_token()).find(|token| token.kind != TokenKind::Semicolon)?;
+    let mut tokens = Tokens::new(text);
+    let first = std::iter::repeat_with(|| tokens.next()).find(|token| token.kind != TokenKind::Semicolon)?;
     if first.kind == TokenKind::Eof {
         return None;
     }
     let is_command = command::is_command(&text[first.start..]);
     let is_describe = is_word(text, first, "describe") || is_word(text, first, "desc");
-    if is_command && !is_describe && !is_word(text, first, "copy") {
+    let is_copy = is_word(text, first, "copy");
+    if is_command && !is_describe && !is_copy {
         return Some(one_line(text, first.start));
     }
     let found = |last: Token, end, is_complete| Found { text: first.start..last.end, end, is_command, is_complete };
     let parses = |last: Token| {
-        let text = &text[first.start..last.end];
+        let text = &without_comments(&text[first.start..last.end]);
         syntax_error(text).is_none() || command::parse(text) == Ok(command::Command::ShowViews)
     };
     let (mut last, mut may_be_whole) = (first, true);
     loop {
-        let token = lexer.next_token();
+        let token = tokens.next();
+        let begins_line = || text[last.end..token.start].contains(['\n', '\r']);
         match token.kind {
             TokenKind::Eof => return Some(found(last, text.len(), is_describe && parses(last))),
             // Semicolons inside a batch or a transaction do not end it.
             TokenKind::Semicolon
                 if may_be_whole || ["batch", "transaction", "commit"].iter().any(|word| is_word(text, last, word)) =>
             {
-                if split_statements(&text[first.start..token.end]).rest.is_none() {
+                if split_statements(&tokens.without_comments(first.start..token.end)).rest.is_none() {
                     return Some(found(last, token.end, true));
                 }
                 may_be_whole = false;
             }
             // DESCRIBE needs no semicolon, but can go on in the next line.
-            _ if is_describe && text[last.end..token.start].contains(['\n', '\r']) => {
+            _ if is_describe && begins_line() => {
                 let is_statement = STATEMENT_WORDS.iter().any(|word| is_word(text, token, word));
                 if is_statement || command::is_command(&text[token.start..]) && parses(last) {
+                    return Some(found(last, last.end, true));
+                }
+            }
+            // The next line can also have the options of COPY. Any other line is the next item, or the data of FROM STDIN.
+            _ if is_copy && begins_line() && !["with", "and"].iter().any(|word| is_word(text, token, word)) => {
+                if copy::is_whole(&tokens.without_comments(first.start..last.end)) {
                     return Some(found(last, last.end, true));
                 }
             }
@@ -71,9 +138,9 @@ pub(super) fn first_item(text: &str) -> Option<Found> {
 /// A command that ends with a semicolon, a comment or its line.
 fn one_line(text: &str, start: usize) -> Found {
     let line = text[start..].split(['\n', '\r']).next().unwrap_or_default();
-    let (mut lexer, mut length) = (Lexer::new(line), 0);
+    let (mut tokens, mut length) = (Tokens::new(line), 0);
     loop {
-        let token = lexer.next_token();
+        let token = tokens.next();
         let opens_comment = token.kind == TokenKind::Unterminated && line[token.start..].starts_with("/*");
         if opens_comment || matches!(token.kind, TokenKind::Eof | TokenKind::Semicolon) {
             return Found { text: start..start + length, end: start + length, is_command: true, is_complete: true };
@@ -119,6 +186,28 @@ mod tests {
     fn a_comment_may_follow_a_command() {
         let text = "PAGING OFF -- it's a; b\r\nEXPAND ON // c\nSHOW HOST /* d\n e */ SOURCE 'a--b;' /* f */;";
         assert_eq!(items(text), ["PAGING OFF", "EXPAND ON", "SHOW HOST", "SOURCE 'a--b;'"]);
+    }
+
+    #[test]
+    fn a_hash_begins_a_comment() {
+        let text = "#!/bin/sh\n  #it's; a\r\nSELECT '# b'; #c\nPAGING OFF # d;e\nSELECT #f;# g\n#";
+        assert_eq!(items(text), ["SELECT '# b'", "PAGING OFF", "SELECT #f"]);
+        let batch = "BEGIN BATCH # it's é\n#APPLY BATCH;\nINSERT 1; APPLY BATCH";
+        assert_eq!(items(&format!("{batch}; EXIT")), [batch, "EXIT"]);
+        assert_eq!(
+            Vec::from_iter(without_comments(batch).split_whitespace()).join(" "),
+            "BEGIN BATCH INSERT 1; APPLY BATCH"
+        );
+    }
+
+    #[test]
+    fn copy_ends_with_its_line_unless_it_goes_on() {
+        let long = "COPY t (a,\nlist)\nTO 'a'\nWITH\nHEADER = true\nAND NULL = 'x'";
+        let text = format!("COPY t TO 'a' WITH HEADER = true\nSAMPLE\n{long}\nSELECT 1;COPY t FROM STDIN\n1");
+        assert_eq!(
+            items(&text),
+            ["COPY t TO 'a' WITH HEADER = true", "SAMPLE", long, "SELECT 1", "COPY t FROM STDIN", "1"]
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use encoding_rs::Encoding;
 
-use super::items::first_item;
+use super::items::{first_item, without_comments};
 use super::text::{self, Text, read_buffered};
 
 /// The line that ends the data of `COPY ... FROM STDIN`.
@@ -67,7 +67,7 @@ impl Script {
         loop {
             match first_item(&self.pending[self.offset..]) {
                 Some(found) if found.is_complete || self.is_at_end => {
-                    let text = self.pending[self.offset..][found.text.clone()].to_owned();
+                    let text = without_comments(&self.pending[self.offset..][found.text.clone()]);
                     self.skip_pending(found.text.start);
                     let line = self.line;
                     self.skip_pending(found.end - found.text.start);
