@@ -54,3 +54,49 @@ fn copy_reads_a_file_right_with_the_advised_option() {
     shell.ok(&format!("COPY words FROM 'words.csv' {}", between(&note, "import this file ", ".")));
     assert_eq!(shell.rows("SELECT * FROM words"), [r#"{"k": "k", "v": "v"}"#]);
 }
+
+#[test]
+fn a_new_table_is_that_of_the_clean_file_or_a_message_names_the_option() {
+    let shell = Shell::start("advice-copy-create", "DESCRIBE TABLES");
+    let copy = |options: &str| format!("DROP TABLE IF EXISTS t; COPY t FROM 't.csv' WITH CREATE = true {options}");
+    let result = |file: &[u8], options: &str| {
+        shell.write("t.csv", file);
+        let table = between(&shell.ok(&copy(options)), "CREATE TABLE", ";");
+        (table, shell.rows("SELECT * FROM t"))
+    };
+    let clean = result("id,city,people,area\n1001,Köln,1200,2.0\n1002,Zürich,35,4.0\n".as_bytes(), "");
+    assert!(clean.0.contains("people int,\n    area double,\n    PRIMARY KEY (id)"), "{clean:?}");
+    for file in [
+        "id,city,people,area\n1001.0,Köln,1200,2.0\n1002.0,Zürich,35,4.0\n",
+        "id;city;people;area\n1001,00;Köln;1200;2,0\n1002,00;Zürich;35;4,0\n",
+        "id,city,people,area\n1 001,Köln,1 200,2.0\n1 002,Zürich,35,4.0\n",
+        "id,city,people,area\n1001,Köln,1\u{202f}200,2.0\n1002,Zürich,35,4.0\n",
+        "id,city,people,area\n1'001.0,Köln,1'200,2.0\n1'002.0,Zürich,35,4.0\n",
+    ] {
+        assert_eq!(result(file.as_bytes(), ""), clean, "{file}");
+    }
+    for units in [",,persons,km²\n", "-,-,-,[km2]\n", "Number,Name,Inhabitants,Area\n,,,km²\n"] {
+        let file = format!("id,city,people,area\n{units}1001,Köln,1200,2.0\n1002,Zürich,35,4.0\n");
+        shell.write("t.csv", &file);
+        let error = shell.error(&copy(""));
+        let [skip, keep] =
+            ["the columns, set ", "is data, set "].map(|start| between(&error.replace('\n', "."), start, "."));
+        assert_eq!(result(file.as_bytes(), &format!("AND {skip}")), clean, "{units}");
+        assert_eq!(result(file.as_bytes(), &format!("AND {keep}")).1.len(), 2 + units.lines().count());
+    }
+    assert_eq!(result(b"name,age\nAda,unknown\nBob,30\nEve,40\n", "").1.len(), 3);
+    assert_says(&shell.ok(&copy("")), "line 2 has unknown");
+
+    for file in ["id,n\n1,123 456\n", "id,n\n1,\"1,234,567\"\n"] {
+        assert!(result(file.as_bytes(), "").0.contains("n text"), "{file}");
+        let option = between(&shell.ok(&copy("")), "is a number, set ", ".\n");
+        assert!(result(file.as_bytes(), &format!("AND {option}")).0.contains("n int"), "{file}");
+    }
+
+    let mixed = b"id,city\n1,K\xc3\xb6ln\n2,Z\xfcrich\n";
+    shell.write("t.csv", mixed);
+    let option = between(&shell.error(&copy("")), "as in ", " for COPY");
+    assert_says(&result(mixed, &format!("AND {option}")).1.concat(), "Zürich");
+    shell.write("t.csv", b"id,city\n2,Z\xfcrich\n1,K\xc3\xb6ln\n");
+    assert_says(&said(&shell, &copy("")), "partly UTF-8: its ö is read as Ã¶");
+}

@@ -65,6 +65,8 @@ pub(crate) struct Text<'a> {
     /// Reported after the text before it has been read.
     problem: Option<String>,
     is_at_end: bool,
+    /// Whether Windows-1252 is a guess, and no UTF-8 has been reported since.
+    doubts_guess: bool,
     pub has_bom: bool,
 }
 
@@ -85,6 +87,7 @@ impl<'a> Text<'a> {
             undecoded: Vec::new(),
             decoded: Cursor::default(),
             is_at_end: false,
+            doubts_guess: false,
             has_bom: by_bom.is_some(),
         }
     }
@@ -98,10 +101,19 @@ impl<'a> Text<'a> {
         self.is_at_end = read? == 0;
         if self.decoder.is_none() && !self.undecoded.is_ascii() {
             let Some(encoding) = guess(&self.undecoded, self.is_at_end) else { return Ok(()) };
-            if encoding != UTF_8 {
+            self.doubts_guess = encoding != UTF_8;
+            if self.doubts_guess {
                 eprintln!("Note: {} is not UTF-8, so it is read as Windows-1252", self.name);
             }
             self.decoder = Some(encoding.new_decoder_without_bom_handling());
+        }
+        if let Some(letter) = self.doubts_guess.then(|| utf8_letter(&self.undecoded)).flatten() {
+            self.doubts_guess = false;
+            let misread = WINDOWS_1252.decode_without_bom_handling(letter.as_bytes()).0;
+            eprintln!(
+                "Note: {} seems to be partly UTF-8: its {letter} is read as {misread}. Save all of it as UTF-8",
+                self.name
+            );
         }
         let Some(decoder) = &mut self.decoder else {
             self.decoded = Cursor::new(std::mem::take(&mut self.undecoded));
@@ -112,7 +124,10 @@ impl<'a> Text<'a> {
         let (result, _) = decoder.decode_to_string_without_replacement(&self.undecoded, &mut decoded, self.is_at_end);
         if result != DecoderResult::InputEmpty {
             let encoding = decoder.encoding().name();
-            self.problem = Some(format!("the text is not valid {encoding}; it may mix encodings, or have another one"));
+            self.problem = Some(format!(
+                "the text is not valid {encoding}; it may mix encodings, or have another one. Save it as UTF-8, or name its encoding, \
+                 as in ENCODING = 'windows-1252' for COPY and --encoding windows-1252 for a script"
+            ));
         }
         self.undecoded.clear();
         self.decoded = Cursor::new(decoded.into_bytes());
@@ -128,6 +143,12 @@ fn guess(bytes: &[u8], is_at_end: bool) -> Option<&'static Encoding> {
         }
         _ => Some(UTF_8),
     }
+}
+
+/// The first Latin letter with an accent that these bytes have in UTF-8. Windows-1252 hardly ever has such a pair of bytes.
+fn utf8_letter(bytes: &[u8]) -> Option<String> {
+    let mut characters = bytes.utf8_chunks().flat_map(|chunk| chunk.valid().chars());
+    characters.find(|letter| ('À'..='ÿ').contains(letter)).map(String::from)
 }
 
 impl BufRead for Text<'_> {

@@ -39,6 +39,12 @@ struct Candidate {
     marks: BTreeSet<char>,
     /// The words of a boolean column, in lower case.
     words: BTreeSet<String>,
+    /// Whether a whole number has decimals, as `1001.0` has.
+    has_zero_fraction: bool,
+    /// The first whole number with marks between its thousands, and that mark.
+    grouped: Option<(String, char)>,
+    /// Whether a whole number is not in groups of three digits, unlike many phone numbers and other codes.
+    has_short_group: bool,
 }
 
 /// The types that still fit one field of a file, after the rows that were read so far.
@@ -69,6 +75,9 @@ impl Profile {
             has_last_zero: false,
             marks: BTreeSet::new(),
             words: BTreeSet::new(),
+            has_zero_fraction: false,
+            grouped: None,
+            has_short_group: false,
         };
         let candidates = types.iter().map(candidate).collect();
         Profile {
@@ -121,6 +130,17 @@ impl Profile {
             self.candidates.clear();
             self.doubt = Some("its values may be lists; if they are numbers, set DECIMALSEP = ','".to_owned());
         }
+        let grouped = self.candidates.iter().find_map(|candidate| candidate.grouped.as_ref());
+        let doubt = grouped.map(|(text, mark)| {
+            format!("if {text} is a number, set THOUSANDSSEP = '{}'", mark.to_string().replace('\'', "''"))
+        });
+        self.doubt = self.doubt.take().or(doubt);
+    }
+
+    /// The integer type that keeps a column of numbers such as `1001.0`, which programs write for ids that they hold as floats.
+    pub fn whole_type(&self) -> Option<CqlType> {
+        let whole = self.candidates.iter().find(|candidate| candidate.has_zero_fraction)?;
+        matches!(self.choose().0, CqlType::Double | CqlType::Decimal).then(|| whole.style.cql_type.clone())
     }
 
     /// The type, and the word for null that the column uses with it.
@@ -158,7 +178,7 @@ impl Candidate {
             Value::Time(_) => text.matches(':').count() == 2 || text.ends_with(['m', 'M']),
             // `(0.5)` can be a remark, and `5-` the start of a range.
             _ if is_string || accounting_negative(text).is_some() => false,
-            Value::Int(_) | Value::BigInt(_) => is_plain_integer(text),
+            Value::Int(_) | Value::BigInt(_) => self.keeps_integer(cell),
             Value::Varint(_) => cell.kind == CellKind::Exact && is_plain_integer(text),
             Value::Double(number) if !number.is_finite() => true,
             Value::Double(_) | Value::Decimal(_) => self.keeps_fraction(cell, value),
@@ -168,6 +188,28 @@ impl Candidate {
             }
             _ => false,
         }
+    }
+
+    fn keeps_integer(&mut self, cell: &Cell) -> bool {
+        let text = cell.text.trim();
+        let is_plain = cell.kind == CellKind::Exact || is_plain_integer(text);
+        let plain = if is_plain { Ok(Some(text.into())) } else { self.style.spelling.plain_number(text, true) };
+        let Ok(Some(plain)) = plain else { return false };
+        let (whole, zeros) = plain.split_once('.').map_or((&plain[..], None), |(whole, zeros)| (whole, Some(zeros)));
+        let digits = whole.trim_start_matches('-').len();
+        let marks = Vec::from_iter(text.trim_start_matches(['-', '\u{2212}']).matches(|c: char| !c.is_ascii_digit()));
+        if self.grouped.is_none() && marks.len() > usize::from(zeros.is_some()) {
+            self.grouped = marks[0].chars().next().map(|mark| (text.to_owned(), mark));
+        }
+        self.has_short_group |= !digits.is_multiple_of(3);
+        self.has_zero_fraction |= zeros.is_some();
+        is_plain_integer(whole) && zeros != Some("")
+    }
+
+    /// Whether the marks within whole numbers separate thousands. Points and commas are as likely in addresses and lists.
+    fn are_groups_thousands(&self) -> bool {
+        let is_told = self.style.spelling.thousands_mark.is_some();
+        self.grouped.as_ref().is_none_or(|(_, mark)| is_told || self.has_short_group && !matches!(mark, '.' | ','))
     }
 
     fn keeps_fraction(&mut self, cell: &Cell, value: &Value) -> bool {
@@ -200,6 +242,7 @@ impl Candidate {
     /// Whether the values as a whole are of this type.
     fn is_convincing(&self, has_types: bool) -> bool {
         let is_likely = match self.style.cql_type {
+            CqlType::Int | CqlType::BigInt => !self.has_zero_fraction && self.are_groups_thousands(),
             // Without any fraction, these are phone numbers, IP addresses or long identifiers.
             CqlType::Double => !self.scales.is_empty(),
             // `1.1` beside `1.10` are versions.

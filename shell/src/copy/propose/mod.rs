@@ -2,6 +2,7 @@
 
 mod column;
 mod key;
+mod units;
 
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
@@ -97,9 +98,19 @@ pub(super) struct Proposal {
 
 impl Proposal {
     pub fn of(input: &Input, options: &Options) -> Result<Proposal, String> {
-        let mut proposal = Proposal::with_types(input, options)?;
-        let (rows, key_length) = find_key(input, options, &proposal.table)?;
+        let (mut proposal, key_types) = Proposal::with_types(input, options)?;
+        // A column of numbers such as `1001.0` becomes an integer only if that makes it a part of the key.
+        let as_keys =
+            proposal.table.fields.iter().zip(key_types).map(|(own, key_type)| field(own.name.clone(), key_type));
+        let keyed = Table { fields: as_keys.collect(), ..Table::default() };
+        let (rows, key_length) = find_key(input, options, &keyed)?;
         let fields = &mut proposal.table.fields;
+        for (own, key) in fields.iter_mut().zip(keyed.fields).take(key_length.unwrap_or(0)) {
+            if own.cql_type != key.cql_type {
+                proposal.remarks.push(format!("{} is {}, because all its decimals are 0.", key.name, key.cql_type));
+                *own = key;
+            }
+        }
         let remark = match key_length {
             Some(length) => {
                 fields[..length].iter_mut().for_each(|field| field.role = Role::Clustering);
@@ -116,12 +127,15 @@ impl Proposal {
         Ok(proposal)
     }
 
-    fn with_types(input: &Input, options: &Options) -> Result<Proposal, String> {
+    /// Also returns the type that each column would have as a part of the key.
+    fn with_types(input: &Input, options: &Options) -> Result<(Proposal, Vec<CqlType>), String> {
         let (mut source, sample, _bar) = input.open(options, None)?;
         let clean: Vec<&Record> =
             sample.iter().skip(options.skipped_rows as usize).filter(|record| record.problem.is_none()).collect();
         let doubts_point = source.doubts_point() || Marks::of(clean.iter().flat_map(|record| &record.cells)).has_comma;
-        let mut profiles: Vec<Profile> = Vec::new();
+        let units = units::check(&clean, source.as_ref(), options)
+            .map_err(|problem| format!("{}: {problem}", input.origin().name()))?;
+        let (mut profiles, mut key_types) = (Vec::<Profile>::new(), Vec::new());
         let malformed = for_each_record(source.as_mut(), &sample, options, |record, source| {
             for index in profiles.len()..source.names().len() {
                 let cells: Vec<&Cell> = clean.iter().filter_map(|record| record.cells.get(index)).collect();
@@ -132,7 +146,7 @@ impl Proposal {
         })?;
         profiles.iter_mut().for_each(Profile::finish);
         let mut proposal =
-            Proposal { table: Table::default(), remarks: Vec::new(), decisions: source.take_decisions() };
+            Proposal { table: Table::default(), remarks: Vec::from_iter(units), decisions: source.take_decisions() };
         proposal
             .remarks
             .extend((malformed > 0).then(|| format!("An import will reject {} as malformed.", rows_text(malformed))));
@@ -154,12 +168,15 @@ impl Proposal {
                 (other, _) => (other, None),
             };
             proposal.remarks.extend(doubt.map(|doubt| format!("{name} is text, to lose nothing: {doubt}.")));
+            key_types.push(
+                profiles[index].whole_type().filter(|_| cql_type.is_numeric()).unwrap_or_else(|| cql_type.clone()),
+            );
             proposal.table.fields.push(field(name, cql_type));
         }
         if proposal.table.fields.is_empty() {
             return Err("the file has no header with rows under it, so no table can be proposed".to_owned());
         }
-        Ok(proposal)
+        Ok((proposal, key_types))
     }
 
     /// The CREATE TABLE for a table with this name, which is quoted already.
