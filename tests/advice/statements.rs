@@ -128,3 +128,81 @@ fn advice_about_streams_works() {
         assert!(error.contains("not captured") && !error.contains("ALTER"), "{error}");
     }
 }
+
+#[test]
+fn advice_for_the_mistakes_of_a_first_hour_works() {
+    let shell = Shell::start(
+        "advice-first-hour",
+        "CREATE TABLE \"Notes\" (k text PRIMARY KEY, total int, body text, id timeuuid, at timestamp, embedding vector<float, 2>);
+        CREATE INDEX ON \"Notes\" (body) USING 'sai' WITH OPTIONS = {'index_analyzer': 'standard'};
+        CREATE INDEX ON \"Notes\" (embedding) USING 'sai';
+        INSERT INTO \"Notes\" (k, total, body, embedding) VALUES ('ada', 5, 'some more words', [1, 1])",
+    );
+    let error = |statement: &str| shell.error(&statement.replace('@', "\"Notes\"").replace('~', "@"));
+    let rows = |statement: &str| shell.rows(&statement.replace('@', "\"Notes\""));
+    let ada = [r#"{"k": "ada"}"#];
+
+    let keyspace = |name: &str, rest: &str| {
+        format!("CREATE KEYSPACE {name} WITH replication = {{'class': 'NetworkTopologyStrategy', {rest}}}")
+    };
+    let refusal = error(&keyspace("a", "'dc1': 3"));
+    shell.ok(&keyspace("a", &format!("{}: 1", between(&refusal, "has the datacenter ", "."))));
+    shell.ok(&format!(
+        "{}; CONSISTENCY ALL; USE b; {USERS}",
+        keyspace("b", &between(&refusal, "datacenter, write ", "\n"))
+    ));
+    assert_says(
+        &error(&keyspace("c", "'replication_factor': 1, 'dc1': 3").replace("NetworkTopology", "Simple")),
+        "Only the class",
+    );
+
+    let relation = between(&error("SELECT k FROM @ WHERE body CONTAINS 'words'"), "in a text, write ", ".");
+    assert_eq!(rows(&format!("SELECT k FROM @ WHERE {relation}")), ada);
+    for (wrong, start, end) in [
+        ("WHERE body MATCH 'words'", "in a text, write ", ". "),
+        ("WHERE MATCH(body) AGAINST ('words')", "by them, write ", ".\n"),
+        ("WHERE body ~~ 'words'", "in a text, write ", ". "),
+        ("ORDER BY embedding <-> [1, 0] LIMIT 1", "vectors, write ", ". "),
+        ("ORDER BY embedding <=> '[1, 0]' LIMIT 1", "vectors, write ", ". "),
+        ("ORDER BY embedding <#> '[1, 0]' LIMIT 1", "vectors, write ", ". "),
+    ] {
+        let clause = between(&error(&format!("SELECT k FROM @ {wrong}")), start, end);
+        assert_eq!(rows(&format!("SELECT k FROM @ {clause}")), ada, "{wrong}");
+    }
+    for ranking in ["SELECT k FROM @ ORDER BY body BM25 OF 'words'", "SELECT k FROM @ ORDER BY embedding ANN OF [1, 0]"]
+    {
+        assert_eq!(rows(&format!("{ranking} {}", between(&error(ranking), "rows: add ", " at the end"))), ada);
+    }
+    for (column, wrong) in [("id", "uuid()"), ("id", "current_timestamp()"), ("at", "now()")] {
+        let update = |call: &str| format!("UPDATE @ SET {column} = {call} WHERE k = 'ada'");
+        rows(&update(&between(&error(&update(wrong)), ", write ", ".")));
+    }
+
+    let add = "UPDATE @ SET total = total + 1 WHERE k = 'ada'";
+    let conditional = between(&error(add), "with a condition: ", "\n");
+    rows(&format!("UPDATE @ {}", conditional.replace("new", "6").replace("old", "5").replace("...", "k = 'ada'")));
+    let transaction = format!("BEGIN TRANSACTION {add}; COMMIT TRANSACTION");
+    assert_says(&shell.run(&between(&error(&transaction), "them, run ", ";")).stderr, "Transactions can use");
+    shell.ok("CREATE TABLE sums (k text PRIMARY KEY, total int) WITH transactional_mode = 'full'; INSERT INTO sums (k, total) VALUES ('ada', 6)");
+    let both = format!("{}; SELECT total FROM @; SELECT total FROM sums", transaction.replace('@', "sums"));
+    assert_eq!(rows(&both), [r#"{"total": 6}"#, r#"{"total": 7}"#]);
+
+    for (statement, advice) in [
+        ("INSERT INTO @ (k) VALUES (\"ada\")", "single quotes"),
+        ("INSERT INTO @ (total, k) VALUES (1, \"ada\")", "single quotes"),
+        ("SELECT k FROM @ WHERE k IN ('a', \"b\")", "single quotes"),
+        ("SELECT k FROM @ WHERE body : \"b\"", "single quotes"),
+        ("SELECT k FROM @ WHERE k = ? AND body : :words", "no values for :words, ?."),
+        (
+            "BEGIN TRANSACTION UPDATE sums SET total -= :amount WHERE k = :payer; COMMIT TRANSACTION",
+            "for :amount, :payer.",
+        ),
+        ("SELECT k FROM @ WHERE k = $1", "? and :name"),
+        ("SELECT k FROM @ WHERE k = %s", "? and :name"),
+        ("SELECT to_timestamp(uuid()) FROM @", "write now()"),
+        ("LIST ROLES", "`starling demo --login`"),
+        ("CREATE SERVICE LEVEL slow", "authenticator: PasswordAuthenticator"),
+    ] {
+        assert_says(&error(statement), advice);
+    }
+}

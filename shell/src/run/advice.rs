@@ -1,6 +1,7 @@
 //! Says what to write in place of a statement that has failed.
 
 use starling_cql_advice::filtering::{self, Columns};
+use starling_cql_advice::sql::refusal;
 use starling_driver::Value;
 
 use super::Shell;
@@ -14,8 +15,18 @@ impl Shell {
         match mistake {
             Some(mistake) => Some(self.fit_to_cluster(sql::for_syntax_error(statement, mistake.offset)?).await),
             None if filtering::is_refusal(message) => self.filtering_advice(statement).await,
+            None if refusal::is_about_datacenter(message) => self.datacenter_advice(message).await,
+            None if refusal::lacks_values(message) => refusal::for_markers(statement),
             None => sql::for_refusal(message),
         }
+    }
+
+    async fn datacenter_advice(&mut self, message: &str) -> Option<String> {
+        let mut nodes: Vec<(String,)> =
+            all_rows(&mut self.session, "SELECT data_center FROM system.local").await.ok()?;
+        nodes.extend(all_rows(&mut self.session, "SELECT data_center FROM system.peers").await.ok()?);
+        let advice = refusal::for_datacenter(message, nodes.iter().map(|(name,)| name.as_str()));
+        Some(self.fit_to_cluster(&advice).await)
     }
 
     /// A keyspace with three replicas on one node would refuse QUORUM, conditional writes and reads of change streams.

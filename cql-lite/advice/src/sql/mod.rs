@@ -1,9 +1,13 @@
 //! Recognises SQL in a refused statement, and says what to write in CQL.
 
+#[doc(hidden)]
+pub mod refusal;
+
 use starling_cql_lite::lexer::TokenKind;
 use starling_cql_lite::lexer::keyword::is_reserved;
 use starling_cql_lite::parser::syntax_error;
 
+use crate::grammar::Beginning;
 use crate::{Word, place, words};
 
 const VIEW: &str = "CQL has only materialized views, which show a table under another primary key: CREATE MATERIALIZED VIEW by_email AS \
@@ -14,9 +18,11 @@ const TRANSACTION: &str = "A transaction is one statement in CQL, on tables WITH
 const ELSE: &str =
     "A transaction has no ELSE. Let it SELECT the values that decide, and send a second transaction if necessary.";
 const RESERVED: &str = "This word is reserved in CQL. To use it as a name, write it in double quotes, as in \"order\".";
+const QUOTES: &str = "Text goes in single quotes, as in 'Sun'. Double quotes are for names.";
 
-/// Phrases of SQL, with `|` between alternatives, and the advice for them. `#` stands for a number, and `"` for a quoted name.
-const PHRASES: [(&str, &str); 25] = [
+/// Phrases of SQL, with `|` between alternatives, and the advice for them. `#` also stands for a number, `"` for a quoted name,
+/// and `'` for a text.
+const PHRASES: [(&str, &str); 28] = [
     ("create view|create or replace view|create or replace materialized", VIEW),
     ("drop view|alter view|describe view", "Write MATERIALIZED VIEW in place of VIEW."),
     ("refresh materialized", "A materialized view needs no refresh: each write to its table updates it."),
@@ -30,6 +36,15 @@ const PHRASES: [(&str, &str); 25] = [
         "CQL has no OFFSET. Continue after the last row, as in WHERE ... AND id > 20, or use the driver's paging.",
     ),
     ("is null|is not", "CQL cannot search for null. Store a value that stands for it, or filter in your application."),
+    (
+        "< - >|<= >|< # >|< + >|cosine_distance (|l2_distance (",
+        "To find the nearest vectors, write ORDER BY embedding ANN OF [1, 0] LIMIT 10. The column's index decides the measure.",
+    ),
+    (
+        "match '|match (|matches '|against (|@ @|to_tsvector (|contains (",
+        "To find words in a text, write WHERE body : 'some words'. To rank by them, write ORDER BY body BM25 OF 'some words' LIMIT 10.",
+    ),
+    ("$ #|= % s|( % s", "Bind markers are ? and :name in CQL, and only a driver can send values for them."),
     ("< >", "Write != for \"not equal\"."),
     ("varchar ( #|char ( #|text ( #", "Text has no length in CQL: write text. To limit it, add CHECK LENGTH() <= 20."),
     (
@@ -55,7 +70,7 @@ const PHRASES: [(&str, &str); 25] = [
     ("add column|drop column", "Leave out the word COLUMN."),
     (") , (", "An INSERT writes one row in CQL. Repeat it for each row, or load a file with COPY."),
     ("start transaction|begin transaction|begin work|commit|rollback|savepoint", TRANSACTION),
-    ("= \"|like \"", "Text goes in single quotes, as in 'Sun'. Double quotes are for names."),
+    ("= \"|like \"", QUOTES),
     ("`", "Names go in double quotes in CQL, and most names need none."),
 ];
 
@@ -86,6 +101,9 @@ pub fn for_syntax_error(statement: &str, offset: usize) -> Option<&'static str> 
     }
     let words = words(statement);
     let at = words.iter().take_while(|word| word.start < offset).count();
+    if is_text_in_double_quotes(statement, &words, at) {
+        return Some(QUOTES);
+    }
     // The definition of a view rightly has IS NOT NULL.
     if begins_with(&words, "create materialized view") && !words.iter().any(|word| word.is("join")) {
         return (at == words.len() || words[at].text == ";").then_some(VIEW);
@@ -132,10 +150,17 @@ fn parses_with_quotes(statement: &str, mut offset: usize) -> bool {
     false
 }
 
+/// Whether the word with the error is a quoted name, and the parser gets past it in single quotes.
+fn is_text_in_double_quotes(statement: &str, words: &[Word<'_>], at: usize) -> bool {
+    let word = words.get(at).filter(|word| word.kind == TokenKind::QuotedName && statement.len() <= REPARSED_BYTES_MAX);
+    word.is_some_and(|word| Beginning(&statement[..word.start]).accepts("''"))
+}
+
 fn begins_with(words: &[Word<'_>], phrase: &str) -> bool {
     phrase.split(' ').enumerate().all(|(index, wanted)| {
         words.get(index).is_some_and(|word| match wanted {
-            "#" => word.text.starts_with(|letter: char| letter.is_ascii_digit()),
+            "#" => word.text.starts_with(|letter: char| letter.is_ascii_digit() || letter == '#'),
+            "'" => word.kind == TokenKind::String,
             "\"" => word.kind == TokenKind::QuotedName,
             "`" => word.text.starts_with('`'),
             _ => word.text.eq_ignore_ascii_case(wanted),
@@ -187,7 +212,7 @@ pub fn for_refusal(message: &str) -> Option<String> {
         _ if message.to_lowercase().starts_with("order by is") => {
             "ORDER BY works within one partition, on its clustering columns. For another order, write a second table that has it."
         }
-        _ => return None,
+        _ => return refusal::for_message(message),
     };
     Some(advice.to_owned())
 }
