@@ -8,6 +8,7 @@ mod command_line;
 mod demo;
 mod node;
 mod packaging;
+mod parent;
 mod profile;
 mod setup;
 
@@ -22,9 +23,10 @@ use starling_shell::{MigrateCommand, ShellCommand, StreamCommand};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A leaderless wide-row database that speaks CQL.
+/// A database for applications that must keep reading and writing while machines fail. It speaks CQL, the SQL-like language of
+/// Apache Cassandra.
 #[derive(Parser)]
-#[command(name = "starling", version, about)]
+#[command(name = "starling", version)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -36,8 +38,11 @@ enum Command {
     Node(node::NodeArguments),
     /// Write the certificates, keys and settings of a secure cluster.
     Setup(setup::SetupCommand),
-    /// Run a small cluster in one process, with a shell.
+    /// Run a small cluster on this machine, with a shell and a guided tour.
     Demo(demo::DemoArguments),
+    /// Run one node for `starling demo`.
+    #[command(hide = true)]
+    DemoNode(demo::node::DemoNodeArguments),
     /// Run CQL statements, interactively or from a script.
     Shell(Box<ShellCommand>),
     /// Put load on any server that speaks CQL, and measure it.
@@ -66,7 +71,11 @@ fn main() -> ExitCode {
     finish(match arguments.command {
         Command::Node(arguments) => arguments.run(),
         Command::Setup(arguments) => setup::run(&arguments),
-        Command::Demo(arguments) => demo::run(arguments),
+        Command::Demo(arguments) => match demo::run(&arguments) {
+            Ok(code) => return exit_code(code),
+            Err(error) => Err(error),
+        },
+        Command::DemoNode(arguments) => demo::node::run(arguments),
         Command::Shell(arguments) => return exit_code(starling_shell::run_command(*arguments)),
         Command::Bench(arguments) => starling_bench::run(*arguments),
         Command::Admin(arguments) => admin::run(&arguments),

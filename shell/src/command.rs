@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use starling_cql_lite::lexer::TokenKind;
 use starling_driver::{ConsistencyLevel, Uuid};
 
+use crate::demo::{self, DemoCommand};
 use crate::language::{Word, words};
 use crate::render::Format;
 
@@ -65,6 +66,8 @@ pub enum Command {
     Watch(Duration, Option<u64>),
     /// `\chart`.
     Chart,
+    /// A command that only the shell of `starling demo` can run.
+    Demo(DemoCommand),
 }
 
 /// The setting of the command CAPTURE.
@@ -118,7 +121,10 @@ pub const SUPPORTED: &[&str] = &[
 /// Whether a text begins with one of the shell's commands rather than a CQL statement.
 pub fn is_command(text: &str) -> bool {
     let name = first_word(text).to_ascii_uppercase();
-    text.starts_with('\\') || SUPPORTED.contains(&name.as_str()) || NOT_SUPPORTED.contains(&name.as_str())
+    text.starts_with('\\')
+        || SUPPORTED.contains(&name.as_str())
+        || NOT_SUPPORTED.contains(&name.as_str())
+        || demo::is_command(text)
 }
 
 fn first_word(text: &str) -> &str {
@@ -134,6 +140,9 @@ pub fn parse(line: &str) -> Result<Command, String> {
     let line = line.trim().trim_end_matches(';').trim_end();
     if let Some(short) = line.strip_prefix('\\') {
         return parse_short(short);
+    }
+    if demo::is_command(line) {
+        return demo::parse(line).map(Command::Demo);
     }
     let name = first_word(line);
     let rest = line[name.len()..].trim();

@@ -1,6 +1,7 @@
 //! The texts of the command HELP, from `help.txt`.
 //!
-//! In that file, a line `# NAME, ALIAS | summary` begins a topic. The topics before the line `# CQL` are the shell's commands.
+//! In that file, a line `# NAME, ALIAS | summary` begins a topic. The shell's commands come first. The demo's commands follow the
+//! line `# DEMO`, and the statements follow the line `# CQL`.
 
 use crate::language::suggest::nearest;
 
@@ -48,12 +49,15 @@ pub(crate) fn help(wanted: Option<&str>) -> Result<String, String> {
 
 fn overview() -> String {
     let (commands, statements) = TEXT.split_once("\n# CQL\n").unwrap_or((TEXT, ""));
+    let (commands, of_demo) = commands.split_once("\n# DEMO\n").unwrap_or((commands, ""));
     let list =
         |text| parse(text).map(|topic| format!("  {:<20}{}\n", topic.names[0], topic.summary)).collect::<String>();
     format!(
-        "\nCommands of the shell end with their line:\n{}\nStatements end with a semicolon:\n{}\n\
+        "\nCommands of the shell end with their line:\n{}\nOnly in the shell of starling demo:\n{}\n\
+         Statements end with a semicolon:\n{}\n\
          HELP SELECT explains one topic. Tab completes, Ctrl-R searches the history.\n\n",
         list(commands),
+        list(of_demo),
         list(statements)
     )
 }
@@ -78,7 +82,7 @@ mod tests {
         for name in ["VIEW", "MATERIALIZED VIEWS", "CREATE VIEW", "CREATE_MATERIALIZED_VIEW"] {
             assert!(help(Some(name)).is_ok_and(|text| text.starts_with("\nVIEWS")), "{name}");
         }
-        for name in command::SUPPORTED.iter().chain(crate::language::STATEMENT_WORDS).filter(|name| **name != "ADD") {
+        for name in command::SUPPORTED.iter().chain(crate::language::STATEMENT_WORDS).chain(&crate::demo::PHRASES) {
             assert!(help(Some(name)).is_ok(), "{name}");
         }
     }

@@ -32,7 +32,7 @@ use serde_json::Value;
 use starling_shell::LoginArgs;
 use uuid::Uuid;
 
-use endpoint::Endpoint;
+pub use endpoint::Endpoint;
 
 /// Arguments of `starling admin`. They may also follow the verb.
 #[derive(Args)]

@@ -1,6 +1,7 @@
 //! `starling demo`.
 
 use std::fs;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
@@ -37,9 +38,31 @@ impl Demo {
         });
     }
 
+    /// The ids of the nodes' processes.
+    pub fn node_processes(&self) -> Vec<u32> {
+        let child_of_demo = |name: &str| {
+            let status = fs::read_to_string(format!("/proc/{name}/status")).ok()?;
+            name.parse().ok().filter(|_| status.contains(&format!("\nPPid:\t{}\n", self.child.id())))
+        };
+        fs::read_dir("/proc")
+            .unwrap()
+            .flatten()
+            .filter_map(|entry| child_of_demo(entry.file_name().to_str()?))
+            .collect()
+    }
+
+    /// Waits for the end of the demo, and returns its exit code and all that it has printed.
+    fn finish(mut self) -> (Option<i32>, String) {
+        (self.wait().code(), fs::read_to_string(&self.output).unwrap())
+    }
+
     fn terminate(&mut self) -> ExitStatus {
         let kill = format!("kill -TERM {}", self.child.id());
         assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
+        self.wait()
+    }
+
+    fn wait(&mut self) -> ExitStatus {
         let mut ended = None;
         wait_until("the demo has ended", || {
             ended = self.child.try_wait().unwrap();
@@ -109,4 +132,50 @@ fn with_a_folder_the_data_is_kept() {
     assert_eq!(code, Some(0));
     assert!(printed.contains("kept"), "{printed}");
     assert!(demo.terminate().success());
+}
+
+#[test]
+fn the_nodes_end_with_a_demo_that_is_killed() {
+    let cluster = Cluster::new("demo-killed");
+    let mut demo = Demo::start(&cluster, cluster.folder(), &[]);
+    demo.wait_until_ready();
+    let nodes = demo.node_processes();
+    assert_eq!(nodes.len(), 2);
+    demo.child.kill().unwrap();
+    // A process that has ended stays a zombie if nobody adopts it.
+    let runs = |id: &u32| fs::read_to_string(format!("/proc/{id}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
+    wait_until("the nodes have ended", || !nodes.iter().any(runs));
+    wait_until("their ports are closed", || TcpStream::connect((cluster.address(0), 9042)).is_err());
+}
+
+#[test]
+fn a_busy_port_is_named_with_the_remedy() {
+    let cluster = Cluster::new("demo-busy");
+    let temporary = cluster.folder().join("tmp");
+    fs::create_dir(&temporary).unwrap();
+    let busy = TcpListener::bind((cluster.address(1), 9042)).unwrap();
+    let (code, printed) = Demo::start(&cluster, &temporary, &[]).finish();
+    assert_eq!(code, Some(1));
+    assert!(printed.contains(&format!("{} is in use", busy.local_addr().unwrap())), "{printed}");
+    assert!(printed.contains("starling demo --listen 127."), "{printed}");
+    assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0);
+}
+
+#[test]
+fn the_next_demo_has_the_added_node_and_the_same_password() {
+    let cluster = Cluster::new("demo-script");
+    let kept = cluster.folder().join("kept");
+    let run = |script: &str| {
+        let arguments = ["--login", "--data-dir", kept.to_str().unwrap(), "-e", script];
+        Demo::start(&cluster, cluster.folder(), &arguments).finish()
+    };
+    let (code, printed) = run("ADD NODE; CREATE ROLE ada; KILL NODE 1; LIST ROLES; ADD NODE");
+    assert_eq!(code, Some(1), "{printed}");
+    for expected in ["Node 3 has joined", "now talks to node 2", " ada |", "Run START NODE 1 first"] {
+        assert!(printed.contains(expected), "{expected}: {printed}");
+    }
+    let advice = printed.lines().find(|line| line.contains(" -u cassandra -p ")).unwrap();
+    let (code, again) = run("LIST ROLES; LOGINS OFF; SELECT cluster_name FROM system.local");
+    assert_eq!((code, again.matches("ready host_id=").count()), (Some(0), 3), "{again}");
+    assert!(again.contains(advice) && again.contains(" ada |") && again.contains("Starling demo"), "{again}");
 }

@@ -45,7 +45,7 @@ fn the_demo_has_the_slices_of_a_node() {
     let cluster = Cluster::new("time-slices-demo");
     let mut demo = Demo::start(&cluster, cluster.folder(), &[]);
     demo.wait_until_ready();
-    expect_short_slices(demo.child.id());
+    expect_short_slices(demo.node_processes()[0]);
 }
 
 /// Every other thread takes locks that requests need, or has work that must keep up with the clients.

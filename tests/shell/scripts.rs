@@ -95,6 +95,14 @@ fn the_commands_of_cqlsh_work() {
     assert_eq!(shell.ok("SELECT c FROM notes; \\watch 0.01 2").matches("(2 rows)").count(), 3);
     let sample = shell.ok("SAMPLE\nSELECT name, diameter_km FROM sample.planets;\n\\chart");
     assert!(sample.contains("(8 rows)") && sample.contains("Jupiter 142984 ████"), "{sample}");
+    // SAMPLE can be repeated, and the queries that it suggests work.
+    let suggested = shell.ok("SAMPLE");
+    let suggested: Vec<&str> = suggested.lines().filter(|line| line.starts_with("  SELECT")).collect();
+    let found = shell.ok(&suggested.join("\n"));
+    assert!(suggested.len() == 4 && found.contains("Cassini") && found.contains("Curiosity"), "{found}");
+    for command in ["TOUR", "NODES", "KILL NODE 1", "ADD NODE", "LOGINS ON"] {
+        assert!(shell.error(command).contains("belongs to the demo"), "{command}");
+    }
 }
 
 #[test]

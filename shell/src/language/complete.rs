@@ -6,7 +6,7 @@ use starling_cql_lite::parser::split_statements;
 use super::grammar::{Beginning, FUNCTIONS, TABLE_OPTIONS, TYPES};
 use super::schema::{Keyspace, Kind, Schema};
 use super::{BEFORE_TABLE, STATEMENT_WORDS, Word, quoted, table_of, words};
-use crate::{command, copy, help};
+use crate::{command, copy, demo, help};
 
 /// The parser runs once for each keyword, so longer statements get no completion.
 const STATEMENT_BYTES_MAX: usize = 16 << 10;
@@ -72,13 +72,15 @@ impl Context<'_> {
     fn candidates(&self) -> Vec<String> {
         let Some(first) = self.before.first() else {
             let commands = command::SUPPORTED.iter().filter(|word| !["?", "CLS", "DESC"].contains(word));
-            return self.keywords(STATEMENT_WORDS.iter().chain(commands).copied());
+            return self.keywords(STATEMENT_WORDS.iter().chain(commands).copied().chain(demo::PHRASES));
         };
         match (first.text.to_ascii_uppercase().as_str(), self.before.len()) {
             ("CONSISTENCY", 1) => self.keywords(LEVELS.split(' ')),
             ("SERIAL", 1) => self.keywords(["CONSISTENCY"]),
             ("SERIAL", 2) => self.keywords(["SERIAL", "LOCAL_SERIAL"]),
-            ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED", 1) => self.keywords(["ON", "OFF"]),
+            ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED" | "LOGINS", 1) => self.keywords(["ON", "OFF"]),
+            ("STOP" | "KILL" | "START", 1) => self.keywords(["NODE"]),
+            ("ADD", 1) => [self.for_statement(), self.keywords(["NODE"])].concat(),
             ("FORMAT", 1) => self.keywords(["TABLE", "CSV", "JSON", "JSONL", "MARKDOWN"]),
             ("SHOW", 1) => self.keywords(["VERSION", "HOST", "SESSION", "TABLES", "VIEWS", "STREAMS"]),
             ("HELP", 1) => self.keywords(help::topics()),
@@ -220,6 +222,9 @@ mod tests {
             ("sel", "select"),
             ("USE shop; CO", "CONSISTENCY, COPY"),
             ("SELECT * ", "FROM"),
+            ("ST", "START NODE, STOP NODE"),
+            ("ADD ", "IDENTITY, NODE"),
+            ("logins o", "off, on"),
             ("SELECT * FROM ", "offers, orders, shop., system."),
             ("SELECT * FROM shop.or", "orders"),
             ("SELECT * FROM orders ", "ALLOW FILTERING, GROUP BY, LIMIT, ORDER BY, PER PARTITION LIMIT, WHERE"),

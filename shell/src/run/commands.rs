@@ -21,6 +21,15 @@ const SAMPLE_HINT: &str = "The keyspace sample has the tables planets and moons.
   SELECT name, diameter_km FROM sample.planets;
   \\chart";
 
+const SAMPLE_FEATURES_HINT: &str = "The table missions has a text index and a view. The table accounts allows
+transactions, and has a change stream. Try:
+  SELECT name, summary FROM sample.missions WHERE summary : 'landing';
+  SELECT name, launched FROM sample.missions_by_planet WHERE planet = 'Mars';
+  SELECT sequence, name, balance FROM sample.accounts_changes WHERE shard = 0;";
+
+const SAMPLE_WITHOUT_FEATURES: &str =
+    "Because of the error above, the tables missions and accounts are missing or incomplete.";
+
 /// Changes a setting if the command says so, and returns its state as a word.
 fn switch(setting: &mut bool, change: Option<bool>) -> &'static str {
     *setting = change.unwrap_or(*setting);
@@ -86,6 +95,7 @@ impl Shell {
             }
             Command::Watch(pause, times) => return self.watch(pause, times).await,
             Command::Chart => return self.chart().await,
+            Command::Demo(command) => return Box::pin(self.demo_command(command, depth)).await,
         };
         self.tell(&message);
         Ok(())
@@ -123,7 +133,7 @@ impl Shell {
         })
     }
 
-    async fn source(&mut self, script: &mut Script, depth: usize) -> Result<(), Failure> {
+    pub async fn source(&mut self, script: &mut Script, depth: usize) -> Result<(), Failure> {
         if depth == SOURCE_DEPTH_MAX {
             return Err("files include each other too deeply".into());
         }
@@ -143,7 +153,10 @@ impl Shell {
         let text =
             include_str!("sample.cql").replace("REPLICAS", &self.fitting_replication_factor().await?.to_string());
         self.source(&mut Script::of_text(Some("SAMPLE".to_owned()), text), depth).await?;
-        Ok(SAMPLE_HINT.to_owned())
+        // The planets are useful by themselves, on a cluster whose guardrails or older nodes refuse the rest.
+        let mut features = Script::of_text(Some("SAMPLE".to_owned()), include_str!("sample_features.cql").to_owned());
+        let has_features = self.source(&mut features, depth).await.is_ok();
+        Ok(format!("{SAMPLE_HINT}\n{}", if has_features { SAMPLE_FEATURES_HINT } else { SAMPLE_WITHOUT_FEATURES }))
     }
 
     /// Keeps the keyspace. If the login fails, the old session stays.
@@ -155,10 +168,13 @@ impl Shell {
             }
             None => return Err("LOGIN needs a password, because there is no terminal to ask for it".into()),
         };
-        let builder = self.settings.builder.clone().credentials(&role, password);
+        let builder = self.settings.builder.clone().credentials(&role, &password);
         let in_keyspace =
             self.session.keyspace().into_iter().fold(builder.clone(), |builder, name| builder.keyspace(name));
         self.session = in_keyspace.connect_to_node().await?;
+        if let Some(demo) = &mut self.demo {
+            demo.note_login(&role, &password);
+        }
         let message = format!("Now connected as {role}.");
         (self.settings.builder, self.settings.role) = (builder, Some(role));
         self.logins += 1;

@@ -12,6 +12,7 @@ use std::fs::File;
 use starling_driver::{ConsistencyLevel, NodeSession, QueryOptions};
 
 use crate::copy::checkpoint::Resumable;
+use crate::demo::Demo;
 use crate::error_text::{Failure, with_missing_flag};
 use crate::input::{Item, Script};
 use crate::language::{Word, quoted, words};
@@ -65,6 +66,8 @@ pub(crate) struct Shell {
     pub resumable: Resumable,
     /// Whether the last USE at the prompt has failed.
     has_use_failed: bool,
+    /// The nodes, if this is the shell of `starling demo`.
+    pub demo: Option<Demo>,
 }
 
 impl Shell {
@@ -86,6 +89,7 @@ impl Shell {
             logins: 0,
             resumable: Resumable::default(),
             has_use_failed: false,
+            demo: None,
             settings,
         })
     }
@@ -110,7 +114,10 @@ impl Shell {
                 eprintln!("It was not run.");
                 return ending;
             }
+            // Commands run even without a connection, because some of them bring it back.
+            let connection = self.follow_demo().await;
             let result = match item.is_command.then(|| command::parse(&item.text)) {
+                None if connection.is_err() => connection,
                 None => self.statement(&item.text).await,
                 Some(Ok(command::Command::Exit)) => return Ending { is_exit: true, ..ending },
                 Some(Ok(command)) => self.command(command, script, depth).await,
@@ -129,7 +136,7 @@ impl Shell {
             if on_error == OnError::Stop {
                 return ending;
             }
-            if !self.session.is_connected() || output::has_failed() {
+            if !self.session.is_connected() && self.demo.is_none() || output::has_failed() {
                 eprintln!("starling shell: the rest of the input is not run");
                 return ending;
             }

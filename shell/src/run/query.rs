@@ -26,12 +26,12 @@ fn elapsed_text(elapsed: Duration) -> String {
 
 impl Shell {
     /// The terminal that results are fitted to. There is none in scripts, so that their output is the same everywhere.
-    pub(super) fn screen(&self) -> Option<Screen> {
+    pub fn screen(&self) -> Option<Screen> {
         terminal::screen(self.settings.has_colors).filter(|_| self.settings.is_interactive && self.capture.is_none())
     }
 
     /// A message that is wrapped to the terminal's width, if there is a terminal.
-    pub(super) fn wrapped(&self, message: &str) -> String {
+    pub fn wrapped(&self, message: &str) -> String {
         render::prose::wrap(message, self.screen().map(|screen| screen.width))
     }
 
@@ -46,7 +46,7 @@ impl Shell {
         Ok(true)
     }
 
-    pub(super) fn show_text(&mut self, text: &str) -> Result<(), Failure> {
+    pub fn show_text(&mut self, text: &str) -> Result<(), Failure> {
         self.show(&mut self.viewer(), text).map(drop)
     }
 
