@@ -1,4 +1,4 @@
-"""Measures Starling, alone or beside Apache Cassandra. docs/manual/scenarios.md has examples."""
+"""Measures Starling, alone or beside Apache Cassandra. benches/README.md has examples."""
 
 from __future__ import annotations
 

@@ -83,7 +83,7 @@ class Scenario:
     def check(self, beside: str) -> None:
         require(not (beside and self.alone), f"it cannot run beside Cassandra: {self.alone}")
         missing = [name for name in self.needs if not (shutil.which(name) or importlib.util.find_spec(name))]
-        require(not missing, f"it needs {', '.join(missing)}: see docs/manual/scenarios.md")
+        require(not missing, f"it needs {', '.join(missing)}: see benches/README.md")
 
 
 SCENARIOS: dict[str, Scenario] = {}
