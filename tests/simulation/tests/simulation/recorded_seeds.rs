@@ -1,13 +1,11 @@
 //! The seed that last found each planted bug. A recorded seed only saves time: if it is stale, the test searches.
 //!
 //! `make record-seeds` replaces the stale seeds.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-
-use starling_planted::Bug;
 
 /// Each line of this file has the name of a bug and its seed. It is read at run time, so that recording causes no rebuild.
 fn path() -> PathBuf {
@@ -23,19 +21,27 @@ fn lock_and_read() -> (File, BTreeMap<String, u64>) {
     (lock, lines.map(|(name, seed)| (name.to_owned(), seed.parse().unwrap())).collect())
 }
 
-/// The recorded seed of a bug.
-pub fn get(bug: Bug) -> Option<u64> {
-    lock_and_read().1.get(bug.name()).copied()
-}
-
 /// Records a new seed if `STARLING_RECORD_SEEDS` is set. Otherwise prints a line that `.ci/summary` counts.
-pub fn replace_or_report(bug: Bug, seed: u64) {
+fn replace_or_report(name: &str, seed: u64) {
     if std::env::var_os("STARLING_RECORD_SEEDS").is_none() {
-        return eprintln!("stale seed: {}", bug.name());
+        return eprintln!("stale seed: {name}");
     }
     let (_lock, mut seeds) = lock_and_read();
-    seeds.insert(bug.name().to_owned(), seed);
-    seeds.retain(|name, _| Bug::ALL.iter().any(|bug| bug.name() == name));
+    seeds.insert(name.to_owned(), seed);
     let lines: Vec<String> = seeds.iter().map(|(name, seed)| format!("{name} {seed}\n")).collect();
     fs::write(path(), lines.concat()).unwrap();
+}
+
+/// Returns a seed with which `find` finds the bug, and its finding. Tries the recorded seed first, and then all other seeds below `limit`.
+pub fn search<T>(name: &str, limit: u64, mut find: impl FnMut(u64) -> Option<T>) -> (u64, T) {
+    let recorded = lock_and_read().1.get(name).copied().filter(|seed| *seed < limit);
+    let mut seeds = recorded.into_iter().chain((0..limit).filter(|seed| Some(*seed) != recorded));
+    let Some((seed, finding)) = seeds.find_map(|seed| Some((seed, find(seed)?))) else {
+        panic!("{name} was not found in {limit} seeds: an oracle is broken, or the bug needs a focus (src/focus.rs)")
+    };
+    println!("{name}: found in seed {seed}");
+    if recorded != Some(seed) {
+        replace_or_report(name, seed);
+    }
+    (seed, finding)
 }

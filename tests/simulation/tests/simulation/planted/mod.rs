@@ -58,24 +58,10 @@ fn may_find(bug: Bug, seed: u64) -> bool {
     needed.iter().all(|feature| world.has_drawn(*feature))
 }
 
-/// Returns the report of a seed that finds the bug. Tries the recorded seed first, and then all other seeds up to the limit.
+/// Returns the report of a seed that finds the bug.
 fn search(bug: Bug) -> Report {
-    let (name, seeds) = (bug.name(), seeds_max(bug));
-    let recorded = recorded_seeds::get(bug).filter(|seed| *seed < seeds);
-    let Some(found) = recorded
-        .into_iter()
-        .chain((0..seeds).filter(|seed| Some(*seed) != recorded))
-        .filter(|seed| may_find(bug, *seed))
-        .map(|seed| run_with(bug, seed))
-        .find(|report| report.has_found(bug))
-    else {
-        panic!("{name} was not found in {seeds} seeds: an oracle is broken, or the bug needs a focus (src/focus.rs)")
-    };
-    println!("{name}: found in seed {}", found.seed);
-    if recorded != Some(found.seed) {
-        recorded_seeds::replace_or_report(bug, found.seed);
-    }
-    found
+    let find = |seed| may_find(bug, seed).then(|| run_with(bug, seed)).filter(|report| report.has_found(bug));
+    recorded_seeds::search(bug.name(), seeds_max(bug), find).1
 }
 
 /// Checks that a seed fails because of the bug, and that the bug does no harm without faults. Returns the failing report.

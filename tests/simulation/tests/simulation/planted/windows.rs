@@ -11,31 +11,28 @@ fn violations(flaw: Option<Flaw>, seed: u64) -> Vec<String> {
     World::mixed(seed, RunOptions { has_only_readings: true, ..RunOptions::default() }).run(30).violations
 }
 
-/// The search begins with a seed that has found the bug before.
-fn check(flaw: Flaw, first_seed: u64) {
-    let finds =
-        |seed: &u64| violations(Some(flaw), *seed).iter().any(|violation| violation.contains("sim.readings has"));
-    let seed = (first_seed..first_seed + SEEDS).find(finds).expect("no seed finds the bug");
-    println!("{flaw:?}: found in seed {seed}");
+fn check(flaw: Flaw) {
+    let find = |seed| violations(Some(flaw), seed).into_iter().find(|violation| violation.contains("sim.readings has"));
+    let (seed, _) = crate::recorded_seeds::search(&format!("{flaw:?}"), SEEDS, find);
     assert_eq!(violations(None, seed), [""; 0]);
 }
 
 #[test]
 fn a_cell_that_goes_before_all_replicas_have_it_is_found() {
-    check(Flaw::ExpiryIgnoresHorizon, 2);
+    check(Flaw::ExpiryIgnoresHorizon);
 }
 
 #[test]
 fn a_window_that_goes_before_all_replicas_have_it_is_found() {
-    check(Flaw::WindowIgnoresHorizon, 172);
+    check(Flaw::WindowIgnoresHorizon);
 }
 
 #[test]
 fn a_window_that_takes_its_survivors_along_is_found() {
-    check(Flaw::WindowDropsSurvivors, 1);
+    check(Flaw::WindowDropsSurvivors);
 }
 
 #[test]
 fn a_window_that_hides_older_rows_is_found() {
-    check(Flaw::WindowHidesOlderRows, 0);
+    check(Flaw::WindowHidesOlderRows);
 }
