@@ -11,7 +11,7 @@ pub fn print(log: &Value) {
     say!("Position:  {} (generation {}, epoch {})", text(&log["position"]), log["generation"], log["epoch"]);
     print_deciders(log);
     say!("\nNodes");
-    say!("{:<8}  {:<5}  {:<15}  {:<36}  {:<7}  Position", "State", "Up", "Address", "Host ID", "Decides");
+    say!("{:<8}  {:<5}  {:<15}  {:<36}  {:<7}  Position", "State", "Up", "Address", "Host ID", "Voter");
     for node in list(&log["nodes"]) {
         say!(
             "{:<8}  {:<5}  {:<15}  {:<36}  {:<7}  {}",
@@ -24,7 +24,7 @@ pub fn print(log: &Value) {
         );
     }
     let entries = list(&log["entries"]);
-    say!("\nEntries (the last {} of {} at hand)", entries.len(), log["entries_at_hand"]);
+    say!("\nEntries (the last {} of {} stored)", entries.len(), log["entries_at_hand"]);
     say!("{:<10}  {:<19}  {:<12}  {:<15}  Summary", "Position", "When (UTC)", "Kind", "Proposed by");
     for entry in entries {
         let when = text(&entry["proposed_at"]);

@@ -30,7 +30,6 @@ use clap::{Args, Subcommand, ValueEnum};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use starling_shell::LoginArgs;
-use uuid::Uuid;
 
 use endpoint::Endpoint;
 
@@ -211,8 +210,9 @@ enum LogCommand {
     Recover,
     /// Let a node back in that was excluded by a recovery.
     Readmit {
-        /// The node's host ID.
-        host_id: Uuid,
+        /// The node's host ID, address or node_name.
+        #[arg(value_name = "HOST_ID")]
+        member: String,
     },
 }
 
@@ -288,7 +288,8 @@ fn carry_out(node: &Endpoint, command: &AdminCommand) -> Result<()> {
                 say!("Given up: {}", plain(host));
             }
         }
-        AdminCommand::Log(LogArguments { command: Some(LogCommand::Readmit { host_id }), .. }) => {
+        AdminCommand::Log(LogArguments { command: Some(LogCommand::Readmit { member }), .. }) => {
+            let host_id = members::host_id_of(node, member)?;
             let done = node.post(&format!("/v1/log/readmit?host_id={host_id}"))?;
             say!("{host_id} may come back (entry {}): start it.", plain(&done["position"]));
         }

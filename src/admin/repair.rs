@@ -139,7 +139,7 @@ fn verify(node: &Endpoint, names: &str) -> Result<()> {
         Ok(())
     });
     // Also printed if some data could not be read.
-    altered.inspect(|altered| say!("{altered} places had changed without a write (the node's log names them)."));
+    altered.inspect(|altered| say!("Ranges with silent corruption: {altered}. The node's log names any."));
     if missing > 0 {
         say!("{missing} index entries were missing, and are written now (the node's log names the indexes).");
     }
@@ -206,7 +206,7 @@ fn print(repair: &Value) {
     let comparisons = &repair["comparisons"];
     say!(
         "\nRepair sessions that this node initiates: {}, of which {} are due. Since its start: {} succeeded, {} failed. \
-         {} places had changed without a write.",
+         Ranges with silent corruption: {}.",
         comparisons["led"],
         comparisons["due"],
         comparisons["ended"],

@@ -242,7 +242,7 @@ pub fn print(answer: &Value) {
         let (name, entry) = (plain(&one["name"]), plain(&one["position"]));
         // The rows of a small table may be only in the commit log, which belongs to no table.
         let size =
-            |bytes: &Value| if one["is_automatic"] == true && *bytes == 0 { "no files".into() } else { size(bytes) };
+            |bytes: &Value| if one["is_automatic"] == true && *bytes == 0 { "small".into() } else { size(bytes) };
         let (all, own) = (size(&one["bytes"]), size(&one["exclusive_bytes"]));
         let line = format!("{name:<32}  {at:<19}  {entry:<10}  {all:>10}  {own:>10}  {of:<24}  {to}");
         say!("{}", line.trim_end());

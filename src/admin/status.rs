@@ -32,7 +32,7 @@ pub fn print(status: &Value) {
         let title = format!("Datacenter: {datacenter}");
         say!("{title}\n{}", "=".repeat(title.len()));
         say!("Status=Up/Down");
-        say!("|/ State=Normal/Leaving/Joining/X=excluded by a log recovery");
+        say!("|/ State=Normal/Leaving/Joining/X=excluded");
         say!("--  {:<15}  {:<36}  {:>6}  {:>6}  {:<8}  {:>10}", "Address", "Host ID", "Tokens", "Owns", "Rack", "Load");
         for node in nodes.iter().filter(|n| n["datacenter"] == datacenter) {
             let share = ["keyspace_share", "datacenter_share", "share"].iter().find_map(|field| node[field].as_f64());

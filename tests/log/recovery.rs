@@ -65,7 +65,7 @@ fn one_survivor_of_three_goes_on_and_a_lost_one_is_readmitted() {
     assert!(said.contains("was given up") && said.contains("starling admin log readmit"), "{said}");
     assert_eq!(count_at(survivor, ConsistencyLevel::One), ROWS as usize);
 
-    let readmitted = admin_ok(survivor, &["log", "readmit", &host_ids[1]]);
+    let readmitted = admin_ok(survivor, &["log", "readmit", &addresses[1].to_string()]);
     assert!(readmitted.contains("may come back"), "{readmitted}");
     assert!(admin_refused(survivor, &["log", "readmit", &host_ids[1]]).contains("nothing has to be readmitted"));
     cluster.node(1).start();

@@ -61,7 +61,7 @@ fn verifying_finds_it() {
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&verified.stdout);
-    assert!(verified.status.success() && said.contains("1 places had changed"), "{said}");
+    assert!(verified.status.success() && said.contains("Ranges with silent corruption: 1."), "{said}");
     assert!(said.contains("all 1 comparisons"), "{said}");
     assert_eq!(found(), Some(1.0));
     recording.scrape(replicas.cluster.nodes(), 1, || ());

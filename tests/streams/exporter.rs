@@ -86,12 +86,12 @@ fn rows_that_vanish_with_a_dropped_column_are_delivered_before_the_exporter_ends
     shop.run("CREATE TABLE shop.t (k int, c int, s int STATIC, v int, PRIMARY KEY (k, c)) WITH cdc = {'shards': 2}");
     shop.run("UPDATE shop.t SET s = 1 WHERE k IN (1, 2);\nUPDATE shop.t SET v = 1 WHERE k = 3 AND c = 1");
     let first = shop.try_export("shop.t --group g");
-    assert!(first.success && first.stderr.contains("The group g is new"), "{}", first.stderr);
+    assert!(first.success && first.stderr.contains("Created the group g"), "{}", first.stderr);
     let mut all = events(&first.stdout);
     assert_eq!(rebuild(&all).len(), 3);
     shop.run("DELETE FROM shop.t WHERE k = 2;\nALTER TABLE shop.t DROP s;\nALTER TABLE shop.t DROP v");
     let second = shop.try_export("shop.t --group g");
-    assert!(second.success && !second.stderr.contains("is new"), "{}", second.stderr);
+    assert!(second.success && !second.stderr.contains("Created the group"), "{}", second.stderr);
     all.extend(events(&second.stdout));
     assert_eq!(rebuild(&all), [""; 0]);
 }

@@ -127,7 +127,7 @@ async fn run(command: &StreamCommand) -> Result<(), String> {
     for (((keyspace, table), target), consumer) in tables.iter().zip(targets).zip(consumers) {
         if consumer.has_created_group() {
             eprintln!(
-                "The group {group} is new for {keyspace}.{table}. If it has existed before, as before a DROP TABLE and a restore, empty your copy and build it again."
+                "Created the group {group} for {keyspace}.{table}. If you expected it to exist, as after a restore of the table, empty your copy and build it again."
             );
         }
         exports.push(Export::new(consumer, Encoder::new(command, keyspace, table), target, rejects.clone()));
