@@ -28,10 +28,9 @@ LOGGING = """<configuration><appender name="out" class="ch.qos.logback.core.Cons
 SETTINGS = """
 partitioner: org.apache.cassandra.dht.Murmur3Partitioner
 endpoint_snitch: SimpleSnitch
-seed_provider: [{class_name: org.apache.cassandra.locator.SimpleSeedProvider, parameters: [{seeds: HOST}]}]
+seed_provider: [{class_name: org.apache.cassandra.locator.SimpleSeedProvider, parameters: [{seeds: SEED}]}]
 listen_address: HOST
 rpc_address: HOST
-num_tokens: 16
 auto_snapshot: false
 materialized_views_enabled: true
 storage_compatibility_mode: NONE
@@ -61,9 +60,12 @@ def jars(space: Workspace, version: str) -> Path:
     return directory
 
 
-def configure(space: Workspace, version: str, folder: Path, host: str, sync: str) -> tuple[str, str]:
-    """Writes a node's files. Returns the command of the node, and the command of nodetool."""
-    settings = SETTINGS.replace("HOST", host) + f"commitlog_sync: {sync}\n"
+def configure(space: Workspace, version: str, folder: Path, host: str, ring: list[str], sync: str) -> tuple[str, str]:
+    """Writes the files of one node of the ring. Returns the command of the node, and the command of nodetool."""
+    settings = SETTINGS.replace("HOST", host).replace("SEED", ring[0]) + f"commitlog_sync: {sync}\n"
+    # With fixed tokens and without a bootstrap, all nodes can start at once.
+    tokens = (2**60 * step + 2**60 // len(ring) * ring.index(host) + 1 for step in range(-8, 8))
+    settings += f"num_tokens: 16\ninitial_token: {','.join(map(str, tokens))}\nauto_bootstrap: false\n"
     settings += "commitlog_sync_period: 10s\n" if sync == "periodic" else ""
     settings += "accord: {enabled: true}\n" if version == "cassandra-6" else ""
     # Java looks names up in this file, and never in the network.

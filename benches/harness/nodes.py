@@ -10,11 +10,12 @@ import sys
 import time
 import urllib.request
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from . import cassandra_setup
 from .database import Database, file_bytes
-from .workspace import Failure, Process, Workspace, require
+from .workspace import Failure, Process, Workspace, require, wait_until
 
 
 class Cluster(Database):
@@ -83,39 +84,40 @@ class Cluster(Database):
 
 
 class Cassandra(Database):
-    """One node. `which` is a key of `cassandra_setup.VERSIONS`, or ADDRESS:PID of a node that already runs."""
+    """`which` is a key of `cassandra_setup.VERSIONS`, or ADDRESS:PID of a single node that already runs."""
 
     name = "Cassandra"
 
-    def __init__(self, space: Workspace, which: str, sync: str) -> None:
+    def __init__(self, space: Workspace, which: str, sync: str, count: int) -> None:
         host, _, pid = which.rpartition(":")
         super().__init__(space, host or f"{space.network}.200")
         if host:
-            self.pid, self.nodetool = int(pid), space.variables.get("NODETOOL", "")
+            require(count == 1, f"it needs {count} nodes of Cassandra, so give --beside cassandra")
+            self.processes, self.nodetool = [int(pid)], space.variables.get("NODETOOL", "")
             self.data = Path(space.variables.get("CASSANDRA_DATA", "CASSANDRA_DATA"))
             space.callback(self.empty)
             return
-        require(not self.listens(), f"another server listens on {self.host}")
-        folder = space.path()
-        command, self.nodetool = cassandra_setup.configure(space, which, folder, self.host, sync)
-        node = space.spawn(command)
-        node.wait_until(self.listens)
-        self.pid, self.data = node.child.pid, folder / "data"
+        ring, nodes = [f"{space.network}.{200 + number}" for number in range(count)], {}
+        for host in ring:
+            require(not listens(host), f"another server listens on {host}")
+            folder = space.path()
+            command, self.nodetool = cassandra_setup.configure(space, which, folder, host, ring, sync)
+            nodes[host], self.data = space.spawn(command), folder / "data"
+        for host, node in nodes.items():
+            node.wait_until(partial(listens, host))
+        self.processes = [node.child.pid for node in nodes.values()]
+        wait_until(lambda: count == 1 or self.admin("status").count("\nUN ") == count, "Cassandra's nodes are up")
         # On few cores, the compilers take many minutes unless they win against the requests. This needs root.
         with contextlib.suppress(PermissionError):
             for thread in [] if space.brief else self.threads("C1 Compiler", "C2 Compiler"):
                 os.setpriority(os.PRIO_PROCESS, int(thread.name), -15)
 
-    def listens(self) -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex((self.host, 9042)) == 0
-
     def pids(self) -> list[int]:
-        return [self.pid]
+        return self.processes
 
     def idle_cores(self) -> float:
-        """An idle Cassandra uses about 5% of a core."""
-        return 0.15
+        """An idle node uses about 5% of a core."""
+        return 0.15 * len(self.processes)
 
     def admin(self, command: str) -> str:
         require(self.nodetool, "NODETOOL must be the command that runs nodetool for that node")
@@ -130,13 +132,13 @@ class Cassandra(Database):
 
     def threads(self, *names: str) -> list[Path]:
         found = []
-        for thread in Path(f"/proc/{self.pid}/task").iterdir():
+        for thread in (thread for pid in self.processes for thread in Path(f"/proc/{pid}/task").iterdir()):
             with contextlib.suppress(OSError):
                 found += [thread] if (thread / "comm").read_text().startswith(names) else []
         return found
 
     def compiling_s(self) -> float:
-        """For how long the JVM's optimising compiler has run or waited for a core."""
+        """For how long the JVMs' optimising compilers have run or waited for a core."""
         total_ns = 0
         for thread in self.threads("C2 Compiler"):
             with contextlib.suppress(OSError):
@@ -154,6 +156,11 @@ class Cassandra(Database):
             if self.space.brief or (is_compiled and is_level(costs)):
                 return
         raise Failure("Cassandra still gets faster after 40 windows")
+
+
+def listens(host: str) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((host, 9042)) == 0
 
 
 def is_level(costs: list[float]) -> bool:

@@ -15,7 +15,7 @@ from .tables import Table
 from .workspace import BRIEF_SIZE, Failure, Workspace, require
 
 # Why a scenario cannot run beside Cassandra.
-SEVERAL_NODES = "it needs several nodes, and the harness runs only one node of Cassandra"
+SEVERAL_NODES = "it needs several nodes, and only `quorum` runs several nodes of Cassandra"
 INTERNALS = "it uses Starling's own settings, metrics or files"
 FEATURE = "Cassandra lacks the feature"
 BRIEF = {"rounds": 1, "minutes": 1, "duration": 1, "keys": BRIEF_SIZE, "rows": BRIEF_SIZE}
@@ -51,10 +51,10 @@ class Run(Workspace):
         """New nodes of Starling. One node is followed by an empty Cassandra, if the run is beside Cassandra."""
         return [self.cluster(count, commitlog_sync=sync), *(self.peers(sync) if count == 1 else [])]
 
-    def peers(self, sync: str) -> list[Cassandra]:
+    def peers(self, sync: str, count: int = 1) -> list[Cassandra]:
         if not self.beside:
             return []
-        self.cassandra = self.cassandra or Cassandra(self, self.beside, sync)
+        self.cassandra = self.cassandra or Cassandra(self, self.beside, sync, count)
         self.cassandra.empty()
         return [self.cassandra]
 

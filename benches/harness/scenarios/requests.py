@@ -20,12 +20,13 @@ TASKS = re.compile(
 )
 
 
-def until_idle(database: Database, flags: str, seconds: int) -> dict[str, float]:
+def until_idle(database: Database, flags: str, seconds: int, *latencies: str) -> dict[str, float]:
     """The CPU time includes the flushes and compactions that outlast the run, but not the data still in a memtable."""
     began_s = database.cpu_s()
     load = database.bench(f"{flags} --skip-load", seconds)
     cpu_us = (database.settle() - began_s) * 1e6 / load.json["operations"]
-    return {"operations_per_s": load.rate, "CPU_us": cpu_us, "CPU us during the run": load.cpu_us}
+    figures = {"operations_per_s": load.rate, "CPU_us": cpu_us, "CPU us during the run": load.cpu_us}
+    return figures | {name: load.figures()[name] for name in latencies}
 
 
 @scenario()
@@ -44,6 +45,22 @@ def rows(run: Run, rounds: int = 5, duration: int = 20, keys: int = 1_000_000, s
             figures |= {"CPU us at half the rate": half.cpu_us, "p99 ms at half the rate": half.figures()["p99 ms"]}
             table.add(workload, database.name, **figures, peak_MiB=half.peak_mib())
             database.settle()
+
+
+@scenario(rate=100)
+def quorum(
+    run: Run, rounds: int = 3, duration: int = 8, keys: int = 200_000, rate: int = 3000, sync: str = "periodic"
+) -> None:
+    """Reads and writes at QUORUM on three nodes: at saturation, and at the same moderate RATE for each database."""
+    databases: list[Database] = [run.cluster(3, commitlog_sync=sync), *run.peers(sync, 3)]
+    loads = {"saturation": "", f"{rate:,} per second": f"--rate {rate} --in-flight 2000"}
+    for workload in ("write", "read"):
+        flags = f"--workload {workload} --keys {keys}"
+        for database in databases:
+            database.prepare(flags, 15)
+        for seed, database, load in product(range(3, 3 + rounds), databases, loads):
+            figures = until_idle(database, f"{flags} {loads[load]} --seed {seed}", duration, "p99 ms")
+            run.table("workload", "load", "database").add(workload, load, database.name, **figures)
 
 
 @scenario(shapes="slice")
