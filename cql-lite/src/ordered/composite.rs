@@ -4,7 +4,7 @@
 //! element without a fixed length, zero bytes are escaped as 00 FF, and 00 00 ends it. A lead byte 0 ends a collection,
 //! so that the shorter of two with a common start is lower. It also ends a tuple, whose last fields are left out if
 //! they are null. A tuple with all its fields has no such byte. A user-defined type always has it, so that its values keep
-//! their encoding when a field is added to the type.
+//! their encoding when a field is added to the type. The empty value of a tuple is encoded as no bytes.
 
 use super::{decode, encode};
 use crate::collection::{Elements, encode_list, encode_tuple, encode_vector, tuple_fields, vector_elements};

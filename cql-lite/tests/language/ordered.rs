@@ -305,7 +305,7 @@ fn fields_left_out_are_null_and_take_no_room() {
     assert!(sort_parts(&list, &value).unwrap().len() <= value.len());
 }
 
-/// The encoding must not change, since clustering keys and collection elements are stored in it (docs/FORMATS.md).
+/// The encoding must not change, since clustering keys and collection elements are stored in it.
 #[test]
 fn bytes_of_composites_stay_as_they_are() {
     use starling_cql_lite::value::Value;

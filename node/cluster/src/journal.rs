@@ -16,7 +16,11 @@ use super::{LogPosition, Metadata};
 pub const PREFIX: &[u8] = b"log/";
 /// Key of the metadata snapshot. Its encoding shows the format version in which the disk was written.
 pub const SNAPSHOT_KEY: &[u8] = b"log/snapshot";
+/// Key of a record: what this node promised and accepted as a voter: position, the highest ballot promised, the ballot and entry
+/// accepted last.
 const ACCEPTANCE_KEY: &[u8] = b"log/acceptance";
+/// Prefix of the records of entries. The position follows it: generation and epoch, each u64 big-endian. The generation has its number
+/// in the upper 32 bits, and random bits in the lower ones.
 const ENTRY_PREFIX: &[u8] = b"log/entry/";
 /// Key that exists while this node may have forgotten Paxos promises, because its disk lost the end of the commit log.
 /// Its value has no meaning.

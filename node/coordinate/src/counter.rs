@@ -1,5 +1,10 @@
 //! Counters. The value of a counter is the sum of its cells (shards). Each shard has one writer, and holds the running total of
 //! what that writer has added. So replicating a shard is idempotent, and last-write-wins merges shards correctly.
+//!
+//! # Format
+//!
+//! A counter is a column of live cells with paths, each with a total of 8 bytes, big-endian. The path is `00` (folded shards), `01`
+//! (written through Paxos), `02` (restored), or `03`, the epoch (u64, big-endian) and the leader's host id.
 
 use std::collections::BTreeMap;
 

@@ -2,7 +2,8 @@
 //! the messages before it.
 //!
 //! A compressed frame has a length (u32, little endian), the byte [`COMPRESSED`], and a flushed part of that stream. The part holds
-//! the next bytes of ordinary frames. See docs/FORMATS.md.
+//! the next bytes of ordinary frames, up to 64 KiB. An ordinary frame may span several compressed frames, and nothing else comes between
+//! those. The stream's window is 128 KiB. Only the data and bulk lanes carry compressed frames, since format version 7.
 
 use std::io::{self, Write};
 

@@ -1,7 +1,19 @@
 //! The greeting with which both nodes begin each lane: it identifies the sender and the lane.
 //!
-//! Layout: `STRL`, the sender's newest format version (u8), lane (u8), length (u16, little endian), then the encoded
-//! [`Greeting`]. See docs/FORMATS.md.
+//! # Format
+//!
+//! The first bytes on every lane, in both directions. Anything else closes the connection.
+//!
+//! | length | content |
+//! | --- | --- |
+//! | 4 | `STRL` |
+//! | 1 | the newest format version that the node knows, plus 4: `06`; with `starling/1` always `05` |
+//! | 1 | lane |
+//! | 2 | length of the rest, little-endian, at most 1,024 |
+//! | rest | encoded as messages are: host id (16 bytes as `bytes`), generation, cluster name, cluster id (an option, 16 bytes as `bytes`), the format version that its cluster writes (u8; not with `starling/1`). Further fields of a newer greeting are ignored |
+//!
+//! Nodes of different clusters refuse each other, and so do a node and a cluster that writes a newer version than the node knows: the
+//! connection is closed with code 1 and a reason in words.
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,15 @@
 //! A lane: one long-lived QUIC stream for one class of traffic. Messages that are queued together are written together.
 //!
-//! Frame layout: length of the rest (u32, little endian), format version (u8), message. See docs/FORMATS.md.
+//! # Format
+//!
+//! A frame:
+//!
+//! | length | content |
+//! | --- | --- |
+//! | 4 | length of what follows, little-endian, from 1 byte to 4,095 MiB (64 MiB before version 6) |
+//! | 1 | format version of the message, plus 4 |
+//! | 1 to 9 | the sender's hybrid clock: the last stamp that it had issued or received (u64, microseconds since 1970) |
+//! | rest | a `PeerMessage` |
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,6 +1,11 @@
 //! QUIC's stateless resets (RFC 9000, section 10.3), by which a restarted node tells the others that their old
 //! connections are gone, so that they need not wait for a timeout. The key for the reset tokens must survive a restart,
 //! even with an empty disk. So it is derived from the node's credentials and address.
+//!
+//! # Format
+//!
+//! The token of a connection id is its HMAC-SHA256, under a key that HKDF derives from the private key of `server_encryption_options`
+//! (or of the development CA) and `starling stateless reset`, address, colon, port.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

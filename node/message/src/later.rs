@@ -1,6 +1,8 @@
 //! The messages that the released [`PeerMessage`] cannot get as variants.
 //!
 //! Only this file knows their carrier: the response to an admin call that nobody has made, whose number is the code of the lane.
+//!
+//! The response has the status 0, and its body is the message as a record.
 
 use serde::{Deserialize, Serialize};
 use starling_format::{FormatError, FormatVersion, record};

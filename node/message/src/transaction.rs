@@ -1,4 +1,17 @@
 //! Requests for conditional writes, counters and the batch log. docs/TRANSACTIONS.md describes the protocols.
+//!
+//! # Format
+//!
+//! Proposals and logged batches are encoded as the node's metadata records are. The rows of the companion tables have no clustering
+//! key, and the token of the owner's partition.
+//!
+//! | companion | partition key | cells |
+//! | --- | --- | --- |
+//! | `paxos` | the owner's | the timestamp is a ballot. Column 0: the proposal, which expires if it is decided. Column 1: the promise. Column 2: the last clean round without a proposal. Column 3: a lock or a decision (`Note`), or empty for "unlocked" |
+//! | `requests` | the request id (16 bytes), then the owner's | column 0: `00` (applied) and possibly the mutation; or `01` (not applied), the time in seconds (i64, big-endian) and the read result; for a transaction, a `StoredResult` |
+//!
+//! `Note` and `StoredResult` are records that `attempt.rs` declares. A keyspace's table of decisions has only its `paxos` companion,
+//! with the attempt's id (16 bytes) as the key.
 
 use serde::{Deserialize, Serialize};
 use starling_format::FormatVersion;

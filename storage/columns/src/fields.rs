@@ -1,4 +1,4 @@
-//! Finds the fields in Starling's keys and rows (docs/FORMATS.md). Only the encoder uses this, so it can change at any time.
+//! Finds the fields in Starling's keys and rows (`storage/model/src/format/row.rs`). Only the encoder uses this, so it can change at any time.
 
 use std::ops::Range;
 

@@ -1,7 +1,25 @@
-//! Stores the rows in a block of a data file by column. docs/FORMATS.md describes the bytes, and decision 25 gives the reasons.
+//! Stores the rows in a block of a data file by column. Decision 25 gives the reasons.
 //!
 //! The encoder splits keys and rows into fields, and gathers equal fields in *columns*. It needs no schema, and a wrong guess only costs
 //! space. The decoder knows nothing of rows: it follows *templates*, which say which constant bytes and which field come next.
+//!
+//! # Format
+//!
+//! A data block of `rows` with RocksDB's compression type `80` has a kind (1 byte), its decoded length, the length of its *text*, the
+//! text's stored length, and the text. The text is a Zstandard frame if those two lengths differ. With kind 2, the text is the block.
+//! With kind 1, bits follow, lowest first.
+//!
+//! | part of the bits | content |
+//! | --- | --- |
+//! | entries | their number, and a series of RocksDB's sequence numbers with their types |
+//! | keys | columns of strings, which are joined |
+//! | templates | each has constant bytes, and then takes the next item of a column or repeats earlier bytes of the value |
+//! | shapes | a column of strings: the templates of each value |
+//! | values | series of numbers, and columns of strings |
+//!
+//! A **series** may be stored as its difference from an earlier series in another unit, and from its own previous number. The rest is a
+//! base plus multiples of a factor, with a fixed width or as exponential Golomb codes. A **column of strings** is constant, a
+//! dictionary, series of 8-byte words (which may be decimals or timeuuids), or lengths of pieces of the text.
 
 mod bits;
 mod block;

@@ -1,4 +1,21 @@
-//! What an encrypted file begins with: docs/FORMATS.md, "Encrypted files".
+//! The header of an encrypted file.
+//!
+//! # Format
+//!
+//! RocksDB's tables, logs and MANIFESTs begin with 4,096 bytes, which have the following header twice, at 0 and at 2,048. One whole
+//! copy is enough. The rest of the file is encrypted with AES-256 in counter mode (NIST SP 800-38A), which counts from the nonce on at
+//! offset 0.
+//!
+//! | length | content |
+//! | --- | --- |
+//! | 8 | `FF FF FF FF FF FF`, `SE`: the beginning of no other file of RocksDB's |
+//! | 1 | cipher: `01` |
+//! | 7 | 0 |
+//! | 8 | id of the key: the first half of the block `starling key id.`, encrypted with it |
+//! | 16 | nonce: random, another one for each file |
+//! | 8 | XXH3-64 of the 40 bytes before, little-endian |
+//!
+//! In logs and MANIFESTs, blocks of 16 zeros are not decrypted: nothing was written there before a power failure.
 
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;

@@ -5,6 +5,20 @@
 //! between 0x00 and 0xFF, so a prefix of components is a byte prefix of all its extensions and bounds fit
 //! around them. Engine keys put table, incarnation, token and partition key in front: a token range of a
 //! table is one contiguous scan.
+//!
+//! # Format
+//!
+//! A component of a clustering key:
+//!
+//! | part | ascending column | descending column |
+//! | --- | --- | --- |
+//! | lead byte, value present | `40` | `BF` |
+//! | lead byte, empty value of a fixed-length type (nothing follows) | `20` | `DF` |
+//! | fixed-length value | its ordered bytes | the same, each bit inverted |
+//! | variable-length value | its ordered bytes, each `00` followed by `FF`; then `00 01` | the same, each bit inverted |
+//!
+//! The bound before all rows that start with a prefix of components is the prefix itself; the bound after them is the prefix and `FF`.
+//! The position right after a complete key is the key and `00`.
 
 use bytes::Bytes;
 use starling_ring::Token;

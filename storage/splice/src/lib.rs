@@ -1,8 +1,14 @@
-//! Copies the compressed blocks of a key range from RocksDB's files into new files. Decision 28 gives the reasons, and docs/FORMATS.md
-//! the bytes. Only the crates under `storage` are meant to use this crate.
+//! Copies the compressed blocks of a key range from RocksDB's files into new files. Decision 28 gives the reasons.
+//! Only the crates under `storage` are meant to use this crate.
 //!
 //! On the source, a [`Cut`] makes an [`Extent`] of each large file. On the new replica, a [`Splicer`] joins the extents of one file. Each copied
 //! block gets a label, which [`relabel`] applies whenever RocksDB reads that block.
+//!
+//! # Format
+//!
+//! A data block of `rows` with the compression type `81` has another block, that block's compression type, and the 8 bytes with which
+//! its keys begin when they are read. All its entries count as merge operands. A filter that ends with `9C` and `Strl` has another
+//! filter, and the 8 bytes with which that filter's keys began.
 #![doc(hidden)]
 
 mod block;

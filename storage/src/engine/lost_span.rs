@@ -4,6 +4,8 @@ use starling_model::model::TableRef;
 use starling_ring::Token;
 
 /// Prefix of the records' metadata keys. Both bounds follow it.
+/// Each bound is the first 16 bytes of a row's key, and the value is empty. The node has yet to prepare the repair of the rows between
+/// them.
 pub(crate) const PREFIX: &[u8] = b"lost/";
 
 /// Two inclusive bounds. Each is the start of a stored key: the table, the incarnation or window, and the token.

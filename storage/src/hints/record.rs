@@ -1,7 +1,16 @@
-//! Encoding of hints (docs/FORMATS.md).
+//! Encoding of hints.
 //!
 //! Hints are in the space `hints`, by host id of the target and sequence number, so the files of a target need no
 //! compaction. Summaries change often, and are in the space `meta`.
+//!
+//! # Format
+//!
+//! Values begin with their version, `01`. Numbers are u64, big-endian.
+//!
+//! | space | key | value |
+//! | --- | --- | --- |
+//! | `meta` | `hints/`, host id of the replica (16 bytes) | count of its hints; size of their keys and values in bytes; when the oldest was made (milliseconds since 1970, 0 for none); number of the oldest; number of the next |
+//! | `hints` | host id, number of the hint | when it was made, then the mutation, with its original stamp |
 
 use bytes::Bytes;
 use starling_model::format::FormatError;

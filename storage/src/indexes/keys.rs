@@ -1,4 +1,19 @@
 //! The keys of an index in [`Space::Indexes`](crate::engine::Space::Indexes).
+//!
+//! # Format
+//!
+//! Every key begins with table, incarnation and index id (u32 each, big-endian).
+//!
+//! | rest of the key | value |
+//! | --- | --- |
+//! | `00` | the state: version `01`; `signed` latest swept expiry and `signed` time of the last full sweep, in seconds; `varint` entries and live entries; `varint` first and last generation of marks; `varint` count of unindexed ranges, each `bytes` first engine key and `bytes` end. Without a state, the whole table is unindexed |
+//! | `01`, the first 256 bytes of a term (escaped like a partition key), position | nothing: an entry. The term `FE`, followed by the letters `unknown`, is the unknown term |
+//! | `02`, position | a block of an exact vector index that ends before this position: version `01`, then ascending positions, each followed by its code. Each position and each code has its length before it (u32, big-endian) |
+//! | `03` | the block that ends at the end of the table |
+//! | `04` | nothing: the index is deleted, and its disk space has yet to be reclaimed |
+//!
+//! A mark of a vector or text index is an entry whose term is the generation (u64, big-endian). Approximate vector indexes
+//! (`vectors/lists/mod.rs`) and text indexes (`text/segment.rs`) have their own keys instead of blocks.
 
 use starling_model::index::IndexId;
 use starling_model::key::TABLE_LENGTH;

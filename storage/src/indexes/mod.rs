@@ -1,4 +1,4 @@
-//! The entries of secondary indexes. docs/INDEXES.md describes the design, docs/FORMATS.md the keys.
+//! The entries of secondary indexes. docs/INDEXES.md describes the design, and `keys.rs` the keys.
 //!
 //! An index maps *terms*, which are computed from a column's values, to rows. An *entry* is a term followed by the key
 //! of a row. A *hit* is an entry that a lookup finds. An entry is *stale* if its value was overwritten or deleted, or

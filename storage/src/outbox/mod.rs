@@ -35,6 +35,7 @@ const STREAMED_CEILING: usize = 64;
 /// Length of an entry's key: the prefix, the stream, the shard and the id.
 const KEY_BYTES: usize = 4 + 4 + 2 + 16;
 /// Prefix of the metadata keys with an upper bound of the captured stamps. The number of a committer follows.
+/// That number has 1 byte, and 64 stands for streamed rows. The bound is a u64, big-endian, and is written with the mutation.
 const CEILING_PREFIX: &[u8] = b"node/captured/";
 
 /// A table whose writes are captured.

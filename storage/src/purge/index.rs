@@ -1,9 +1,17 @@
-//! The purge index records where a table has something to purge, so that purging reads nothing else. docs/FORMATS.md
-//! describes its keys.
+//! The purge index records where a table has something to purge, so that purging reads nothing else.
 //!
 //! A write with a tombstone or a TTL adds an entry for its partition to one of two *inboxes*, in its own batch. A pass
 //! switches the writes to the other inbox and then empties the first, so it never removes an entry that a write still relies
 //! on. The pass removes what can go at once. It files the rest under the time at which it becomes purgeable.
+//!
+//! # Format
+//!
+//! | key in `trees` | value |
+//! | --- | --- |
+//! | `P`, table, incarnation, section, due time, position | an entry of the purge index. The section is `00` or `01` (an inbox), `02` (due when the horizon reaches the time), `07` (settled cells expire by the time) or `04` (stubs are due when the repair watermark reaches the time). The time is an i64 with its sign bit inverted, big-endian; it is 0 in an inbox. `01` and a position: all partitions up to there. `02`, `bytes` start, `bytes` end: the partition's header and these clustering keys; several under one key merge into one that covers all. Further pairs of `bytes` may narrow these keys down to slices; an empty end means one row |
+//! | `P`, table, incarnation, `03`, 8 zero bytes | the state in which the whole table was last queued: 1 byte (`01`: a downgrade was possible), number of dropped columns (u64, big-endian), and `01` until the compaction after a dropped column is queued. An older release queues the table again if it finds that byte |
+//!
+//! `touches.rs` describes the sections `05` and `06`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

@@ -1,5 +1,11 @@
 //! Tells a change stream about rows that vanish without a write of their own: under a range or partition deletion, by a TTL, or with a
 //! dropped column. The purge visits those rows anyway, and adds a touch for each to the table's outbox.
+//!
+//! # Format
+//!
+//! Section `05` of the purge index has entries like the other sections, by the second of an expiry. Section `06` has the log's table id
+//! and the last second whose expiries have touches; after wrong clocks, the last second that was touched too early, and the offset of
+//! the stamps of second touches (each i64, big-endian).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

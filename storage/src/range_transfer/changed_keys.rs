@@ -18,6 +18,7 @@ use crate::engine::{Batch, Durability, Engine, EngineError, Snapshot, Space};
 /// Memory for changed keys, in bytes. Further keys are *spilled*: they are stored together with their writes.
 const BYTES_MAX: usize = 64 << 20;
 /// The start of a spilled key among the metadata. Its space and the changed key follow.
+/// The space is `00` for a header or `01` for a row. The value is empty, and the next start deletes the key.
 const SPILLED: &[u8] = b"sync/changed/";
 /// What a key takes besides its own bytes, about.
 const KEY_BYTES: usize = 64;

@@ -7,6 +7,15 @@
 //! Since format version 8, a full copy sends the rows in [parts](super::parts), mostly as compressed blocks of files.
 //!
 //! What was written during a copy is [compared](super::changes) before it is sent: most of it has come as a write.
+//!
+//! # Format
+//!
+//! - Stream position: 1 byte (`00`: in `headers`, `01`: in `rows`, `02`: at the end), and the last key that was sent, or nothing.
+//! - Block: that byte, then ascending keys with their stored values, each as `bytes`; at the end XXH3, 64 bits, of all before,
+//!   big-endian.
+//! - Digests of what was written during the copy: a block whose first byte has the bit `80` too, with the XXH3, 128 bits, of each
+//!   value, folded, in its place.
+//! - What the new replica then asks for: that byte without the bit, and the keys, each as `bytes`.
 
 use std::sync::Arc;
 

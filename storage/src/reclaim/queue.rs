@@ -14,6 +14,9 @@ use crate::engine::large_values::Collection;
 use crate::engine::{Batch, Direction, Engine, Space};
 
 /// Prefix of the requests' metadata keys. Kind, table, incarnation and both tokens follow it.
+/// The kind has 1 byte, and the tokens are i64, big-endian. The value is nothing, or its progress: a byte that is 1 if only the purge
+/// has asked; then for kind 2 the number of a key space (1 byte) and the start of a key, or else the earlier garbage in blob files
+/// (u64, big-endian). Kind 0: the incarnation and all earlier ones are dropped; 1: the range is deleted; 2: it has live data too.
 const PREFIX: &[u8] = b"reclaim/";
 /// Number of requests from which a request for a token range is widened to its whole table. Requests for whole tables are
 /// always accepted, so the queue exceeds this by at most the number of tables.

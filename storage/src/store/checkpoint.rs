@@ -13,6 +13,7 @@ use crate::shared::StoreError;
 
 /// Prefix of the metadata keys that list the checkpoints; the checkpoint's name follows it. If the checkpoint has yet
 /// to be trimmed, the value lists the tables to keep. Otherwise the value is empty.
+/// The ids of the tables are u32, big-endian.
 const CHECKPOINT_KEY: &[u8] = b"checkpoint/";
 /// Metadata key inside a trimmed checkpoint. Its value lists the tables that the checkpoint contains.
 const TABLES_KEY: &[u8] = b"checkpoint-tables";

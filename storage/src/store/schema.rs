@@ -15,6 +15,8 @@ use crate::shared::{Refusal, StoreError};
 use crate::windows::WINDOWS_MAX;
 
 /// With a table's id, the key of the block options that its files have, or that a queued compaction gives them.
+/// The value says whether the table has clustering columns and whether it is uncompressed. Then come its chunk length in KiB (u16,
+/// big-endian), and its Zstandard level if it has one.
 const BLOCKS_PREFIX: &[u8] = b"blocks/";
 
 fn key_of(id: TableId) -> Vec<u8> {

@@ -7,6 +7,19 @@
 //! Rows are hashed in canonical form, without the tombstones and expired cells that are older than the table's purge
 //! horizon. Nothing newer than the horizon is ever purged. So compaction, expiry and purging do not change the sums.
 //! The horizon moves only forward, except when it is reset after a wrong clock.
+//!
+//! # Format
+//!
+//! | key in `trees` | value |
+//! | --- | --- |
+//! | `L`, table, incarnation, position | a leaf from there to the next one: version `01`, 1 byte (`01`: hashed), sum of its rows' hashes (u128, big-endian), `varint` rows, `signed` earliest horizon in seconds at which something in it may be purged |
+//! | `M`, table, incarnation, cycle (u64, big-endian), position | a write since the leaf was hashed. Empty: at that position alone; `01` and a position: anywhere from the one to before the other. Of several under one key the one that reaches furthest stays |
+//! | `T`, table, incarnation | `signed` horizon in seconds, `signed` horizon that the leaves are hashed at or marked for; since version 6, `01` if they are hashed or marked for stubs |
+//!
+//! The hash of a row is XXH3, 128 bits, of its position, 1 byte (`01`: a partition header, `02`: a row, `03`: both) and the header or
+//! row in its canonical form.
+//!
+//! `journal/entry.rs` and `purge/index.rs` describe the other keys in `trees`.
 
 mod horizon;
 mod interval;
@@ -49,6 +62,7 @@ pub(crate) const PURGE_INDEX: u8 = b'P';
 /// The first bytes of all keys in [`Space::Trees`].
 const KINDS: [u8; 6] = [JOURNALS, JOURNAL_STATES, LEAVES, MARKS, PURGE_INDEX, TABLES];
 /// Key of a counter: how often the store has been opened with Merkle trees enabled. Each opening starts a *life*.
+/// The counter is a u32, big-endian, and is the upper half of the cycle numbers. Without it, all stored data is marked.
 const LIVES_KEY: &[u8] = b"storage/trees";
 /// The counter's value after the first opening.
 const FIRST_LIFE: u32 = 1;

@@ -1,4 +1,14 @@
 //! Which rows of one table are in which window, and which are outside windows.
+//!
+//! # Format
+//!
+//! The key of a row in a window has the window's number, from `80000000` on, in the place of the incarnation. In `meta`, `node/windows`
+//! has the next number (u32, big-endian). That key with a table and an incarnation has the layout: the number of windows, the windows,
+//! and then the ranges with rows outside windows.
+//!
+//! A window is a byte of flags (1: survivors; 2: closed), its number, its range, and three signed times in seconds: by when its usual
+//! rows were written, and from and by when they expire. A range is two *places*. A place is the first nine bytes of a clustering key as
+//! a number, in two varints: the bits from 64 on, and the lower bits.
 
 use std::ops::Range;
 

@@ -20,6 +20,7 @@ use crate::shared::platform::CommitTicket;
 use crate::shared::reply::{Reply, ReplyOwner};
 
 /// Prefix of the keys of the entries. The batch's id follows.
+/// The id has 16 bytes, and the value is a record.
 const PREFIX: &[u8] = b"batch/";
 /// Maximum size of the log, in bytes. An entry counts as at least [`ENTRY_BYTES_MIN`], which bounds the index in memory.
 const BYTES_MAX: usize = 256 << 20;

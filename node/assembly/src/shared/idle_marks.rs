@@ -1,6 +1,11 @@
 //! The marks of idle shards of change streams, which this node has proven without an append (docs/CHANGE-STREAMS.md).
 //!
 //! An idle mark holds for any head that is read at QUORUM *afterwards*. So a reader must take the mark first.
+//!
+//! # Format
+//!
+//! The metadata key `node/idle_marks` has a record with each log's table id and its runs of shards: their number, their mark, its step,
+//! and `complete_until` before and after that step.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

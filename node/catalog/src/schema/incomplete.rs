@@ -2,6 +2,11 @@
 //!
 //! They are kept among the table's [text options](super::TableOptions::texts), under names that no option can have. Every format version
 //! stores these, and a release that does not know the names carries them along.
+//!
+//! # Format
+//!
+//! A table that a restore has not filled yet has the restore's UUID in the text option `restored by`. Afterwards, `restore lags since`
+//! may have the time in seconds, and a line for each datacenter that has missed rows.
 
 use uuid::Uuid;
 

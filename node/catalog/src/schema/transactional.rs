@@ -2,6 +2,11 @@
 //!
 //! Each transactional table has the id of that hidden table among its [text options](super::TableOptions::texts), under a name that no
 //! option can have. So the decisions outlive TRUNCATE and DROP, for as long as any table may have a lock.
+//!
+//! # Format
+//!
+//! A transactional table has the id of its keyspace's table of decisions in its text option `transactions decided in`, and after ALTER
+//! TABLE the epoch in `transactions wait since`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

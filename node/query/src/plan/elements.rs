@@ -4,6 +4,17 @@
 //! The path of a set's element or a map's key is its order-preserving encoding. The path of a list's element is a
 //! position that contains the time: it ascends for appended elements and descends for prepended ones, so that
 //! independent coordinators agree on one order. The path of a field is its position in the type, in two bytes.
+//!
+//! # Format
+//!
+//! The empty value has an empty path. The value of a set's element is empty, or the element itself if it has a decimal whose trailing
+//! zeros or exponent the path does not keep; earlier releases ignore that value.
+//!
+//! The path of a list's element has 16 bytes, big-endian:
+//!
+//! - microseconds since 1970 that its coordinator gives only once, negated for a prepended element, with the sign bit inverted;
+//! - 4 random bytes of the request;
+//! - the element's number within the request, from 0 up, or from `FFFFFFFF` down for prepended elements.
 
 use bytes::Bytes;
 use starling_cql_lite::collection::{all_elements, encode_list, encode_map, encode_set, encode_tuple};

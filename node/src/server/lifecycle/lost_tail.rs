@@ -12,6 +12,7 @@ use starling_storage::store::{Store, StoreError};
 
 use crate::server::machine::identity;
 
+/// Key of the machine's boot id. It exists under `commitlog_sync: periodic`, until an orderly stop.
 const MARK_KEY: &[u8] = b"node/unsynced_in_boot";
 /// The mark where the machine does not say which run it is: it is taken for an earlier one.
 const UNKNOWN: &[u8] = b"?";

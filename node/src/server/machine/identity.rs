@@ -12,7 +12,9 @@ use starling_ring::HostId;
 use starling_storage::store::{Store, StoreError};
 use uuid::Uuid;
 
+/// Key of the host id, 16 bytes: a random UUID, or one of version 8 for a node with a `node_name`, whose first half is the name's xxh3.
 const HOST_ID_KEY: &[u8] = b"node/host_id";
+/// Key of the number of the node's starts, u64 big-endian.
 const GENERATION_KEY: &[u8] = b"node/generation";
 /// Key of the metadata in versions before the epoch log.
 const OLD_METADATA_KEY: &[u8] = b"cluster/metadata";

@@ -1,4 +1,4 @@
-//! Builds blocks as RocksDB does, of rows as docs/FORMATS.md describes them.
+//! Builds blocks as RocksDB does, of rows as `storage/model/src/format/row.rs` describes them.
 
 pub type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 

@@ -2,6 +2,19 @@
 //!
 //! Each replica captures its writes in its outbox. A publisher [pulls](pull) the entries of all
 //! replicas, and appends them to the [`log`] in [blocks](block).
+//!
+//! # Format
+//!
+//! An *id* is a stamp and a hash, each u64 big-endian; the hash of a touch has its highest bit set. The *kinds* are `00` write, `01`
+//! write with a range or partition deletion, `02` to `04` touches (repaired, deleted, expired), `05` barrier, `06` truncation and `07`
+//! alteration. If a truncation's stamp is only an upper bound, its content is a lower bound (u64 big-endian).
+//!
+//! | what | key | value |
+//! | --- | --- | --- |
+//! | outbox entry, in `default` | `FF FF FF FF`, the log's table id, shard (u16), id | kind, token, `varint` incarnation, `varint` number of changes, mutation. Empty for the barrier, whose id is 0 |
+//! | head, the static cell of the log's partition | | version; as `varint`: number of appends, shards, last sequence, stamp of the last block, mark, incarnation, stamp of the last alteration, highest stamp; as `signed`: start and `complete_until` in microseconds; 1 byte of flags; with `01`, as `varint`, the epoch and the two quorums of when all nodes were last drained; with `02`, as `varint`, the stamp of the first mark |
+//! | block, a row of the log | `40`, last sequence number as a `bigint` | version; as `varint`: first sequence, stamps of this and of the previous append, lead of stamps, incarnation, count; for each entry its id, kind, `varint` number of changes, and as `bytes` its mutation or a record of the table's schema |
+//! | published ids, a row of the log | `10`, second, number of the append (each u64) | the ids |
 
 pub mod block;
 pub mod log;

@@ -1,4 +1,5 @@
-//! Encoding of rows, headers, mutations, reads and responses in format version 1 (docs/FORMATS.md).
+//! Encoding of rows, headers, mutations, reads and responses in format version 1. Each module describes its bytes, in the
+//! notation of docs/FORMATS.md.
 //!
 //! Decoding checks every length before use, and slices the source instead of copying values. Invalid bytes cause an
 //! error, never a panic or a large allocation.

@@ -1,4 +1,19 @@
 //! The part of a read command that asks an index, or lists rows. Sent since format version 6 of the cluster.
+//!
+//! # Format
+//!
+//! One byte, and what follows it in this table. After `01` to `03` comes also the `varint` id of the index.
+//!
+//! | byte | narrows the read to | what follows |
+//! | --- | --- | --- |
+//! | `00` | listed rows | `varint` count of partitions, ascending; each `token`, `bytes` key, and slices as above |
+//! | `01` | candidates with a term in a range | `varint` count of ranges; each `bytes` start, and `00` (no end) or `01` and `bytes` end (exclusive) |
+//! | `02` | candidates with a term that contains bytes | `bytes` |
+//! | `03` | the nearest vectors | `bytes` vector; 1 byte (0 cosine, 1 dot product, 2 Euclidean) |
+//! | `04` | a search; since version 7 | 1 byte of flags (`01` all rows if they are few, `02` the nearest vectors, `04` a partition, `08` a driver); `varint` count of predicates, each as `01` or `02` with its index; with flag `02`, a `03` with its index; with `04`, `bytes` partition key; with `08`, the driver's number in 1 byte |
+//!
+//! A candidate is a row that has only a marker, or such a static row for a whole partition. The marker's timestamp is 0, or the rank of
+//! a vector's score. In a search without a vector, a negative timestamp is the negated mask of the predicates that the row fails.
 
 use starling_ring::Token;
 

@@ -1,4 +1,14 @@
 //! Partitions, their headers, and mutations.
+//!
+//! # Format
+//!
+//! A header: 1 byte of flags (`01` partition deletion, `02` static row); the deletion; `varint` count of range tombstones, each `bytes`
+//! start, `bytes` end (exclusive), deletion; the static row.
+//!
+//! A partition: `token`; `bytes` partition key in CQL's wire form; header; `varint` count of rows, each `bytes` composed clustering key
+//! and row, ascending. Alone it is preceded by the version byte.
+//!
+//! A mutation: version byte; `varint` table id; `varint` incarnation; `varint` issue stamp; partition.
 
 use bytes::Bytes;
 use starling_ring::Token;

@@ -1,4 +1,12 @@
 //! Reads of several token ranges, and their answers.
+//!
+//! # Format
+//!
+//! Since version 7. The request: version byte; 1 byte (`01`: this answer alone meets the level); `bytes` read command, whose range
+//! includes all ranges; `varint` count of ranges, each a `token` start and a `token` end, ascending.
+//!
+//! The answer: version byte; 1 byte and a `varint` that say how a lookup was answered; `varint` number of ranges that were read;
+//! `varint` count of parts, each `bytes` read result. Rows have one part for each range, and candidates have one part in all.
 
 use std::sync::Arc;
 

@@ -1,4 +1,31 @@
 //! Read commands and their answers.
+//!
+//! # Format
+//!
+//! A position: `token`; `bytes` partition key; 1 byte (0: the whole partition is done, 1: `bytes` last clustering key follows). Alone
+//! it is preceded by the version byte.
+//!
+//! A read command:
+//!
+//! | part | content |
+//! | --- | --- |
+//! | 1 byte | version |
+//! | | `varint` table id, `varint` incarnation |
+//! | 1 byte | flags: `01` the table has clustering columns, `02` reversed, `04` resume position, `08` token range; since version 6, `10` narrowed (only with `08`) |
+//! | with `08` | `token` start (exclusive; the lowest token includes itself), `token` end (inclusive) |
+//! | without | `token`, `bytes` partition key |
+//! | | `varint` count of slices, each `bytes` start, `bytes` end (exclusive), ascending and disjoint |
+//! | | `varint` gc_grace_seconds, row limit, limit per partition, size limit in bytes |
+//! | | `signed` now, in seconds |
+//! | with `04` | position |
+//! | with `10` | the narrowing (`narrowing.rs`) |
+//!
+//! A read result: version byte; `varint` count of partitions, each a partition; `varint` count of cuts (partitions left at their own
+//! limit), each `varint` index of the partition and `bytes` last clustering key, ascending; 1 byte (1: truncated) and then the position
+//! it was truncated at.
+//!
+//! The digest of an answer is XXH3, 128 bits, of these bytes. Answers are in canonical form, so equal states have equal digests. Since
+//! version 6, every expiring cell with a value of more than 8 bytes is hashed as its stub, in digests and in leaves.
 
 use std::sync::Arc;
 

@@ -1,5 +1,37 @@
 //! Rows, columns, cells and deletions. A row is decoded in steps that allocate nothing: its head, then the head and the cells of
 //! each column. [`row`] builds a whole row from these steps.
+//!
+//! # Format
+//!
+//! A deletion: `signed` timestamp in microseconds, `signed` local deletion time in seconds since 1970, `varint` issue stamp.
+//!
+//! A row:
+//!
+//! | part | content |
+//! | --- | --- |
+//! | 1 byte | flags: `01` row marker, `02` the marker expires, `04` row deletion, `08` base timestamp |
+//! | if `08` | `signed` base timestamp: the marker's, or else the first cell's |
+//! | if `02` | expiry: `varint` TTL in seconds (at least 1), `signed` second of expiry |
+//! | if `04` | deletion |
+//! | | `varint` count of columns, then the columns, ascending by id |
+//!
+//! A column: `varint` column id; `varint` of twice the count of cells, plus 1 if a deletion of the whole collection follows; that
+//! deletion; the cells, ascending by path, one without a path first.
+//!
+//! A cell:
+//!
+//! | part | content |
+//! | --- | --- |
+//! | 1 byte | flags: lowest two bits 0 live, 1 expiring, 2 tombstone, 3 counter; `04` path; `08` own timestamp |
+//! | if `08` | `signed` timestamp less the row's base timestamp |
+//! | if `04` | `bytes` path: key or position within a collection |
+//! | live | `bytes` value |
+//! | expiring | `varint` TTL in seconds, `signed` second of expiry, `bytes` value |
+//! | tombstone | `signed` local deletion time in seconds, `varint` issue stamp |
+//! | counter | `bytes` shards (reserved) |
+//!
+//! Values are CQL's wire bytes. Since version 6, an expiring cell with a TTL of 0 is a stub. Its value is the XXH3, 64 bits,
+//! big-endian, of the former value, with the former TTL as the seed.
 
 use super::FormatError;
 use super::wire::{Reader, check_ascending, put_bytes, put_signed, put_varint};

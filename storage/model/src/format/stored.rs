@@ -3,6 +3,17 @@
 //! A stored value counts the fragments that were merged into it since it was folded, so that reads find the keys to
 //! fold. The merge cannot fail: fragments that do not decode are kept beside the merged value, and reading it returns
 //! an error.
+//!
+//! # Format
+//!
+//! | length | content |
+//! | --- | --- |
+//! | 1 | version: `01` |
+//! | 1 | fragments merged in since the last fold, at most 255; a folded value has 0, a written fragment 1 |
+//! | rest | a row, or a header |
+//!
+//! Writes are RocksDB merge operands in this form. An operand that does not decode is kept beside the rest: `FE`, `varint` count, then
+//! that many `bytes`, first the merged value if there is one, then the undecodable operands in byte order. Reading it is an error.
 
 use std::collections::BTreeSet;
 

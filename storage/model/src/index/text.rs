@@ -2,6 +2,13 @@
 //!
 //! [`Lookup`] is a released type that cannot get new variants. So a question travels encoded in the bytes of a
 //! [`Lookup::Containing`] if it selects rows, and of a [`Lookup::Nearest`] otherwise.
+//!
+//! # Format
+//!
+//! A question has 1 byte (0 all words, 1 any word, 2 statistics, 3 ranking), a `varint` count of words, and each word as `bytes`. A
+//! ranking then has each word's weight, and the factor of the length. These are doubles, whose bytes are reversed and written as a
+//! `varint`. Statistics are answered with one candidate, whose partition key has such doubles: tokens, texts, words, and the texts with
+//! each word.
 
 use bytes::Bytes;
 use starling_ring::Token;

@@ -1,4 +1,4 @@
-//! Text indexes. docs/INDEXES.md describes the design, docs/FORMATS.md the keys.
+//! Text indexes. docs/INDEXES.md describes the design, and `segment.rs` the keys.
 //!
 //! The index is a set of [`segment`]s that never change. A segment numbers its *documents*, which are the texts of rows, in token
 //! order. For each word it has *postings*: the numbers of the documents with that word. A document has the *stamp* of its

@@ -1,4 +1,20 @@
 //! The stored form of segments, and the writer that produces it. [`super::pages`] reads it.
+//!
+//! # Format
+//!
+//! Since version 8, a text index has marks, and these keys after its prefix (`indexes/keys.rs`). A segment's id is u64 and the numbers
+//! of pages and documents are u32, big-endian. Numbers in values are `varint`s. A *suffix* is the number of bytes shared with the
+//! previous position or word of the page, and the rest as `bytes`.
+//!
+//! | rest of the key | value |
+//! | --- | --- |
+//! | `02 00` | version `01`; the next id; count of segments, each with id, documents, words, size and `bytes` sampled tokens; count of segments that are not searched, and their ids |
+//! | `02 01`, segment, `00`, page | 32 documents, or fewer in the last page: suffix of the position, stamp, number of words. The stamp is the low half of the text's XXH3, with the timestamp as the seed |
+//! | `02 01`, segment, `01`, the last word (escaped), its last document or `FFFFFFFF` if the word ends here | runs: suffix of the word, last document, the word's postings up to here, `bytes` postings. A posting has twice the distance from the run's previous document or from 0, plus 1 if the frequency follows; the frequency if above 1; the document's number of words |
+//! | `02 01`, segment, `02` | the last page of runs |
+//!
+//! The words are those of `node/catalog/src/schema/index/words`. A word of more than 255 bytes is stored as its first 200 bytes and its
+//! XXH3 in hexadecimal.
 
 use bytes::Bytes;
 use starling_model::format::wire::{Reader, put_bytes, put_varint};

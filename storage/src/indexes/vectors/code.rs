@@ -2,6 +2,12 @@
 //! score.
 //!
 //! The bound holds for [`Similarity::search_score`] as it is computed, including its rounding to 32 bits.
+//!
+//! # Format
+//!
+//! A code has three big-endian floats: the value of the component 1, the bound on the error (infinite if there is none) and the
+//! vector's length. Then come the sum of the squared components (u32, big-endian) and the components, from -127 to 127, each plus 128
+//! in one byte.
 
 use std::ops::RangeInclusive;
 

@@ -2,6 +2,12 @@
 //! the rows outside windows. Rows only ever move in that direction, so the copy misses none.
 //!
 //! [`outgoing`] reads the blocks on the source, and [`incoming`] turns them into files on the new replica.
+//!
+//! # Format
+//!
+//! A response has `10`; `bytes` layout of its window, or of the rows outside windows; `varint` count of tokens to purge plus 1 (0:
+//! all), and those tokens; `bytes` compressed rows; any number of `bytes` extents (`storage/splice/src/extent.rs`); and the XXH3 of all
+//! that, 64 bits. Its position has `10`, the share that is done (u16, big-endian), and the source's next stored key.
 
 mod incoming;
 mod outgoing;

@@ -1,4 +1,24 @@
-//! The encoding of journal records and their entries. docs/FORMATS.md describes it.
+//! The encoding of journal records and their entries.
+//!
+//! # Format
+//!
+//! | key in `trees` | value |
+//! | --- | --- |
+//! | `J`, table, incarnation, offset (u64, big-endian) | since version 8, a record of the journal: the highest issue stamp (u64, big-endian), then entries. The offset grows by at least the length of each record |
+//! | `K`, table, incarnation | the table has a journal. Three offsets (u64, big-endian): the first record; the first record whose leaves may not be stale yet; a lower bound for the next record |
+//! | `K`, table, incarnation, a class `n` (1 byte) | a stamp (u64, big-endian). No later write has had a timestamp from 2^n to 2^(n+1) seconds before its own stamp. The class 31 has no upper bound |
+//! | `K`, table, incarnation, host id | record: the last two sync points with that replica (`repair/src/sync/journal/sync_point.rs`) |
+//!
+//! A journal entry has its kind (1 byte), a hash (u64), the length of its body (u32), both big-endian, and the body. The hash 0 matches
+//! no other entry.
+//!
+//! | kind | body |
+//! | --- | --- |
+//! | `00` a write | `token`, `bytes` partition key, `varint` count of `bytes` clustering keys (the header has the empty key); then slices, each `bytes` start and `bytes` end |
+//! | `01` any rows may have changed, `02` only the leaves are stale, `03` scrubbed | `bytes` first position, `bytes` end |
+//!
+//! The hash of a write is a chain of XXH3, 64 bits, in which each result seeds the next, from 0 on: over the big-endian XXH3 of each
+//! stored fragment, and last over the body.
 
 use bytes::Bytes;
 use starling_model::format::FormatError;

@@ -20,6 +20,7 @@ use crate::shared::context::Context;
 
 /// Key of the builds in flight. Each has five big-endian numbers of 8 bytes: its view's id, its epoch, and its first, its present and
 /// its last token.
+/// The value is not synced.
 const PROGRESS_KEY: &[u8] = b"views/builds";
 const NUMBERS: usize = 5;
 

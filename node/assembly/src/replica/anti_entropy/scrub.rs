@@ -22,6 +22,7 @@ use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// Key of the time at which the last scrub began, in milliseconds since 1970.
+/// The time is a u64, big-endian.
 const LAST_SCRUB_KEY: &[u8] = b"sync/scrubbed";
 /// Key of the scrub's cursor: table, incarnation and position. The scrub resumes there after a restart.
 const CURSOR_KEY: &[u8] = b"sync/scrub";

@@ -17,6 +17,7 @@ use super::EpochLog;
 use crate::replica::resync::LOST_TAIL_KEY;
 
 /// Prefix of the keys that store the metadata from before each automatic snapshot. The snapshot's position follows it.
+/// The value is a record, and has only the snapshot's tables.
 const METADATA_PREFIX: &[u8] = b"automatic-snapshot/";
 /// Prefix of the keys that describe the node itself, which a checkpoint has to keep.
 const NODE_PREFIX: &[u8] = b"node/";

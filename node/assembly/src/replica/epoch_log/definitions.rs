@@ -14,6 +14,8 @@ use starling_storage::model::TableId;
 use starling_storage::store::Store;
 
 /// The stream's id and the stamp of the change follow this prefix. The checkpoint of an automatic snapshot keeps these keys.
+/// The id is a u32 and the stamp a u64, big-endian. The value is a record: a schema with only the captured table, as it was defined
+/// from that stamp on.
 const PREFIX: &[u8] = b"node/definition/";
 
 fn stream_prefix(stream: TableId) -> Vec<u8> {

@@ -10,6 +10,7 @@ use starling_storage::engine::Durability;
 use starling_storage::model::TableRef;
 use starling_storage::store::{Store, StoreError};
 
+/// Key of a record with each shard's start and last sequence number at the node's last checkpoint.
 const KEY: &[u8] = b"node/published";
 
 /// The last sequence numbers, by the id of the log, the shard and the shard's start.

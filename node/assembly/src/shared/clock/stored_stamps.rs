@@ -13,6 +13,8 @@ use starling_storage::store::Store;
 
 use super::CEILING_KEY;
 
+/// Key of the latest stamp of a write that the cluster stores, in microseconds since 1970 (u64, big-endian). It is written ahead of any
+/// write whose stamp is 2 s later.
 const SEEN_KEY: &[u8] = b"node/seen_stamp";
 /// A crash takes back the latest stamp by at most this much, in microseconds.
 const UNSAVED_US_MAX: u64 = 2_000_000;

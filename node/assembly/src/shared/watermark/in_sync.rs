@@ -7,6 +7,8 @@ use starling_storage::model::TableRef;
 use starling_storage::store::Store;
 
 /// Prefix of the keys. Table, incarnation and peer follow it.
+/// The value has when that replica was last equal (milliseconds since 1970), and the log position of the last change of the table's
+/// owners by then; encoded as messages are.
 pub(crate) const PREFIX: &[u8] = b"sync/level/";
 
 pub(crate) fn key(table: TableRef, peer: HostId) -> Vec<u8> {

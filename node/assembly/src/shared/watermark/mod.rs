@@ -37,8 +37,10 @@ pub(crate) use hold_back::HoldBack;
 pub(crate) use table_times::TableTimes;
 
 /// Key of the last watermark that this node stored.
+/// The value is in seconds since 1970 (i64, big-endian).
 const WATERMARK_KEY: &[u8] = b"node/settled";
 /// Key of the last watermarks of the tables that this node stored.
+/// The value has each table's id (u32) and its time (i64), big-endian.
 const TABLES_KEY: &[u8] = b"node/table_watermarks";
 /// The watermark is stored whenever it has advanced by this many seconds.
 const STORE_INTERVAL_S: i64 = 60;

@@ -13,6 +13,7 @@ use starling_storage::store::{Store, StoreError};
 
 use super::{RepairWatermark, STORE_INTERVAL_S};
 
+/// Key of the latest watermark that another node may still have, in seconds (i64).
 const KEY: &[u8] = b"node/watermark_peak";
 
 /// In seconds since 1970.

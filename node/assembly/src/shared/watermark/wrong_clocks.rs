@@ -16,6 +16,8 @@ use starling_storage::store::{Store, StoreError};
 use super::{NEVER_IN_SYNC, NO_PEERS, RepairWatermark, TABLES_KEY, WATERMARK_KEY, watermark_s};
 
 /// Keys of the highest timestamp that a watermark has passed: of stored writes, and of anything.
+/// The second key is for the logs of change streams. The values are microseconds since 1970 (u64, big-endian), and are not synced. The
+/// node refuses lower ballots.
 const PASSED_KEYS: [&[u8]; 2] = [b"node/passed_stamp", b"node/passed_log_stamp"];
 
 pub(super) fn load_passed(store: &Store) -> [AtomicU64; 2] {

@@ -3,6 +3,12 @@
 //! - [`ViewPlan`] translates between the keys of the base table and those of the view.
 //! - [`entries`] makes the entries of a write, and judges stored entries.
 //! - [`fetch`] reads rows by their keys, and [`read`] turns entries and base rows into the rows of a SELECT.
+//!
+//! # Format
+//!
+//! The entries of a view are the rows of an ordinary table with the view's id and the incarnation of its base table. An entry has a row
+//! marker, or empty cells in column 0. The path of such a cell is its time of expiry in seconds (i64 big-endian; the highest value
+//! means never). The base row's partition key follows, if the entry's key cannot tell its bytes.
 
 mod entries;
 mod fetch;

@@ -294,7 +294,7 @@ fn what_does_not_fit_is_refused() {
     assert!(db.error(&long).starts_with("Map key is too long. Map keys are limited to 65535 bytes"));
 }
 
-/// docs/FORMATS.md: how elements are stored.
+/// Elements are stored as `plan/elements.rs` describes.
 #[test]
 fn paths_of_elements_stay_as_they_are() {
     let db = Db::new(&["CREATE TABLE p (k int PRIMARY KEY, l list<int>, s set<text>, m map<int, text>)"]);

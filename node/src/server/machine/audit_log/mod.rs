@@ -29,6 +29,7 @@ const STOP_CHECK: Duration = Duration::from_millis(100);
 /// Pause after a failure of the disk.
 const RETRY: Duration = Duration::from_secs(1);
 /// Where the store keeps how far the log goes, so that a missing end is noticed.
+/// The value is JSON: the first and the last line of the audit log, with its hash.
 const HEAD_KEY: &[u8] = b"node/audit_log";
 
 enum Job {

@@ -8,6 +8,13 @@
 //! - [`cursor`] walks over both parts.
 //! - [`erasure`] removes tables from checkpoints.
 //! - [`garbage`] frees the space of replaced parts, by [`moving`] the live parts.
+//!
+//! # Format
+//!
+//! Since version 8, a store gets the column family `large` with its first large value. Its keys and values are those of `rows`, and all
+//! its values are in blob files. The metadata keys `node/large_columns/`, table id, column id (each u32 big-endian) name the tables
+//! that have such entries. An SST file's property `starling.blobs.PREFIX` has the size of the blobs of one table id and incarnation,
+//! and their first and last file. A request to reclaim space has the value `01` if it may leave garbage in the blob files.
 
 mod columns;
 mod cursor;

@@ -6,6 +6,21 @@
 //!
 //! Only background work changes these keys ([`schedule`], [`edit`]). It splits a list that has grown and dissolves a list that has
 //! shrunk. Each step writes one batch, so every snapshot has a consistent index, and nothing is kept in memory between steps.
+//!
+//! # Format
+//!
+//! Since version 7, an approximate index has these keys after its prefix (`indexes/keys.rs`). Each value begins with the version `01`.
+//! Ids in keys are u32, big-endian. In values, ids and counts are u32 and floats are f32, both little-endian. Centroids and means are
+//! rotated as `geometry.rs` describes.
+//!
+//! | rest of the key | value |
+//! | --- | --- |
+//! | `02 00` | `varint` dimensions of a centroid, last id, number of lists, number of members |
+//! | `02 01`, position | a member: the id of its list (0 if the vector can have no score), and its code |
+//! | `02 02`, group | the group's centroid: id, the factor from the centroid to the mean, and the floats |
+//! | `02 03`, group | the centroids of the group's lists, each in the same form |
+//! | `02 04`, list | the counts of records, of sign bytes per record and of floats in the mean; the mean; then for all records the low 32 bits of the position's XXH3, then three floats each (offset, scale, error), then the signs, then where each position ends, then the positions |
+//! | `02 04`, list, `00` | the list's latest changes in the same form, without a mean; or an empty value. A record with a negative error is a removal |
 
 mod check;
 mod directory;

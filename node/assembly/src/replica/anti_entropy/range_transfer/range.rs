@@ -10,6 +10,8 @@ use starling_storage::store::stream::StreamPosition;
 use starling_storage::store::stream_changes::LackingKeys;
 
 /// Prefix of the keys that store the position of each transfer.
+/// Table, incarnation, and the first and last token follow it. The value has the log position at which the present step of its movement
+/// began, the replica it comes from, whether only changes are missing, and the stream position reached; encoded as messages are.
 pub(super) const CHECKPOINT_PREFIX: &[u8] = b"sync/stream/";
 
 /// A range of a table that is streamed to this node. Ranges are streamed in the sort order of this type.
