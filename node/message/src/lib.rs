@@ -375,7 +375,7 @@ pub enum PeerMessage {
     },
     /// Messages of the epoch log: membership and schema.
     Cluster(SenderState, ClusterMessage),
-    /// Comparison of wall clocks.
+    /// Comparison of wall clocks. Its stamp is that of the latest stored write.
     Clock(ClockMessage),
     /// Anti-entropy repair.
     Sync(SyncMessage),

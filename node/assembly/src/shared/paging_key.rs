@@ -14,7 +14,7 @@ use starling_storage::store::Store;
 
 use super::platform::Platform;
 
-/// The metadata key of the key for paging states, as in the gossip value 12: its time of creation (i64) and 32 random bytes.
+/// The stored value is the gossip value 12: the paging key's time of creation (i64) and 32 random bytes.
 const STORED_KEY: &[u8] = b"node/paging_key";
 const VERSION: u8 = 2;
 const PADDED_BYTES_MIN: usize = 128;

@@ -5,6 +5,8 @@
 //!
 //! # Format
 //!
+//! The gossip value 10 lists the streams whose outboxes are full at a node.
+//!
 //! An *id* is a stamp and a hash, each u64 big-endian; the hash of a touch has its highest bit set. The *kinds* are `00` write, `01`
 //! write with a range or partition deletion, `02` to `04` touches (repaired, deleted, expired), `05` barrier, `06` truncation and `07`
 //! alteration. If a truncation's stamp is only an upper bound, its content is a lower bound (u64 big-endian).

@@ -1,4 +1,6 @@
 //! A publisher's request for the entries of a node's outbox, and the node's answer.
+//!
+//! Since format version 8, a pull that is an empty record asks for an idle report (`idle/report.rs` of the node's change streams).
 
 use bytes::Bytes;
 use starling_ring::Token;

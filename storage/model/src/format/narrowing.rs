@@ -6,7 +6,7 @@
 //!
 //! | byte | narrows the read to | what follows |
 //! | --- | --- | --- |
-//! | `00` | listed rows | `varint` count of partitions, ascending; each `token`, `bytes` key, and slices as above |
+//! | `00` | listed rows | `varint` count of partitions, ascending; each `token`, `bytes` key, and slices as in a read command |
 //! | `01` | candidates with a term in a range | `varint` count of ranges; each `bytes` start, and `00` (no end) or `01` and `bytes` end (exclusive) |
 //! | `02` | candidates with a term that contains bytes | `bytes` |
 //! | `03` | the nearest vectors | `bytes` vector; 1 byte (0 cosine, 1 dot product, 2 Euclidean) |
