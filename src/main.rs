@@ -8,8 +8,10 @@ mod command_line;
 mod demo;
 mod node;
 mod packaging;
+mod parent;
 mod profile;
 mod setup;
+mod test_node;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -38,6 +40,12 @@ enum Command {
     Setup(setup::SetupCommand),
     /// Run a small cluster in one process, with a shell.
     Demo(demo::DemoArguments),
+    /// Run a throw-away node for the tests of an application.
+    ///
+    /// The node listens on free ports of 127.0.0.1, and prints one line when it is ready:
+    /// `ready host_id=ID cql=IP:PORT internode=IP:PORT admin=IP:PORT`. Each keyspace gets one replica, whatever its definition says.
+    /// On SIGTERM or SIGINT, or when the process that started it has ended, the node ends and removes its data.
+    TestNode(test_node::TestNodeArguments),
     /// Run CQL statements, interactively or from a script.
     Shell(Box<ShellCommand>),
     /// Put load on any server that speaks CQL, and measure it.
@@ -67,6 +75,7 @@ fn main() -> ExitCode {
         Command::Node(arguments) => arguments.run(),
         Command::Setup(arguments) => setup::run(&arguments),
         Command::Demo(arguments) => demo::run(arguments),
+        Command::TestNode(arguments) => test_node::run(arguments),
         Command::Shell(arguments) => return exit_code(starling_shell::run_command(*arguments)),
         Command::Bench(arguments) => starling_bench::run(*arguments),
         Command::Admin(arguments) => admin::run(&arguments),

@@ -31,6 +31,7 @@ mod operators;
 mod repair;
 mod shell;
 mod streams;
+mod test_node;
 mod transactions;
 mod unkind;
 mod upgrade;

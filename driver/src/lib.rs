@@ -24,7 +24,7 @@
 //! | `bigdecimal` | `decimal` | `BigDecimal` |
 //! | `serde_json` | `text` | `serde_json::Value`, and `Json<T>` for any type that serde knows |
 //!
-//! The feature `quic` adds `SessionBuilder::quic`.
+//! The feature `quic` adds `SessionBuilder::quic`. The feature `testing` adds `testing::TestNode`, a throw-away node for your tests.
 //!
 //! # Retries
 //!
@@ -101,6 +101,8 @@ mod session;
 mod stamp;
 mod statement;
 mod statement_cache;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod tls;
 mod typed;
 

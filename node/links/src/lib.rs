@@ -305,6 +305,12 @@ impl Links {
         self.peers.read().is_linked(Destination::Address(address))
     }
 
+    /// The address that the endpoint is bound to.
+    #[doc(hidden)]
+    pub fn local_address(&self) -> std::io::Result<SocketAddr> {
+        self.endpoint.local_addr()
+    }
+
     /// Number of open connections.
     pub fn open_links(&self) -> usize {
         self.peers.read().all().len()

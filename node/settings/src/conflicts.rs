@@ -33,7 +33,7 @@ impl Settings {
                  at most {frame_max}",
                 self.native_transport_max_frame_size
             ),
-            self.native_transport_port_ssl == Some(self.native_transport_port) =>
+            self.native_transport_port_ssl == Some(self.native_transport_port) && self.native_transport_port != 0 =>
                 "native_transport_port_ssl must differ from native_transport_port",
             self.native_transport_quic && !self.client_encryption_options.enabled =>
                 "native_transport_quic needs client_encryption_options with enabled: true, because QUIC is always encrypted",

@@ -10,8 +10,9 @@ use super::{Configuration, Setting};
 
 const PREFIX: &str = "STARLING_";
 /// Variables that Starling reads, but that are not settings of a node.
-const NOT_SETTINGS: [&str; 6] = [
+const NOT_SETTINGS: [&str; 7] = [
     CORES_VARIABLE,
+    "STARLING_BINARY",
     "STARLING_DEV_CA",
     "STARLING_FROM_PASSWORD",
     "STARLING_LOG",

@@ -92,7 +92,7 @@ settings! {
     /// Address that other nodes use for this node, if it is not `listen_address`.
     broadcast_address: Option<IpAddr> = None;
 
-    /// UDP port for other nodes (QUIC).
+    /// UDP port for other nodes (QUIC). With 0, the node picks a free port, and its `ready` line names it.
     storage_port: u16 = 7000;
 
     /// Which data this node compresses when it sends it to other nodes. With `dc`, that is the data for other datacenters.
@@ -106,7 +106,7 @@ settings! {
     /// default is the address that other nodes use.
     broadcast_rpc_address: Option<IpAddr> = None;
 
-    /// TCP port for CQL clients.
+    /// TCP port for CQL clients. With 0, the node picks a free port, and its `ready` line names it.
     native_transport_port: u16 = 9042;
 
     /// A separate TCP port for clients with TLS, by convention 9142. Without it, `native_transport_port` accepts
@@ -138,6 +138,7 @@ settings! {
     client_encryption_options: ClientEncryptionOptions = ClientEncryptionOptions::default();
 
     /// TCP port of the [admin API](admin.md#over-http), the [metrics](metrics.md) and the [web page](web-page.md).
+    /// With 0, the node picks a free port, and its `ready` line names it.
     admin_port: u16 = 9180;
 
     /// Address on which `admin_port` listens. The default is `rpc_address` if that is a loopback address, and otherwise 127.0.0.1.

@@ -30,6 +30,7 @@ pub use starling_links as links;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use lifecycle::running::Purpose;
 use machine::process::{descriptors, logging, supervision, threads, time_slices};
 use starling_settings::{Configuration, Remarks, Settings, available_processors};
 
@@ -69,16 +70,29 @@ pub fn run_configured_node(configuration: Configuration, Remarks { ignored, warn
         (None, Some(advice)) => tracing::info!("{advice}"),
         (None, None) => {}
     }
+    run(configuration, Purpose::Cluster, std::future::pending())
+}
+
+/// Runs a throw-away node on an empty data directory, until a signal comes or `abandoned` returns. It gives each keyspace one replica,
+/// and by default logs only warnings and errors.
+#[doc(hidden)]
+pub fn run_test_node<F: Future<Output = ()>>(settings: Settings, abandoned: F) -> Result<()> {
+    logging::init_logging_with(settings.log_format, "warn");
+    run(settings.into(), Purpose::Tests, abandoned)
+}
+
+fn run<F: Future<Output = ()>>(configuration: Configuration, purpose: Purpose, abandoned: F) -> Result<()> {
     descriptors::raise_limit();
     let runtime = runtime()?;
-    let has_name = settings.node_name.is_some();
+    let has_name = configuration.settings().node_name.is_some();
     let ended = runtime.block_on(async {
         let mut signals = StopSignals::listen()?;
-        let node = lifecycle::running::start(configuration).await?;
+        let node = lifecycle::running::start(configuration, purpose).await?;
         let ended = tokio::select! {
-            ended = until_ended(&node, has_name) => ended,
+            ended = until_ended(&node, has_name, purpose) => ended,
             reason = supervision::failure() => Err(anyhow::anyhow!(reason)),
             () = signals.wait() => Ok(()),
+            () = abandoned => Ok(()),
         };
         node.stop().await;
         ended
@@ -102,9 +116,14 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 /// Prints the ready line once the node is ready; returns when the node has left its cluster or failed for good.
-async fn until_ended(node: &Running, has_name: bool) -> Result<()> {
+async fn until_ended(node: &Running, has_name: bool, purpose: Purpose) -> Result<()> {
     match node.ready().await {
-        Ok(line) => print_line(&line),
+        Ok(line) => {
+            // An error means that nobody reads the output. That is a reason to stop only for a test node, whose ports are then unknown.
+            if print_line(&line).is_err() && purpose == Purpose::Tests {
+                return Ok(());
+            }
+        }
         // A node that was restarted during its decommission can finish it before it is ready.
         Err(_) if node.has_left() && !node.had_left => {}
         Err(error) => return Err(error),
@@ -120,9 +139,8 @@ async fn until_ended(node: &Running, has_name: bool) -> Result<()> {
 }
 
 /// Prints the ready line, the only output on standard output.
-fn print_line(line: &str) {
+fn print_line(line: &str) -> std::io::Result<()> {
     use std::io::Write;
     let mut stdout = std::io::stdout();
-    // An error means that nobody reads the output, which is no reason to stop.
-    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
+    writeln!(stdout, "{line}").and_then(|()| stdout.flush())
 }

@@ -6,6 +6,7 @@
 
 mod guardrails;
 mod incomplete_tables;
+mod one_replica;
 mod prepared;
 pub(crate) mod processor;
 mod rate_limits;

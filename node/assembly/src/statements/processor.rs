@@ -42,6 +42,7 @@ pub struct QueryProcessor {
     pub(crate) guard: Arc<Guard>,
     /// The prepared-statement cache.
     pub(crate) prepared: PreparedStatements,
+    pub(super) is_test_node: bool,
 }
 
 impl QueryProcessor {
@@ -62,7 +63,14 @@ impl QueryProcessor {
             anti_entropy,
             coordinator,
             prepared,
+            is_test_node: false,
         }
+    }
+
+    /// Gives each keyspace one replica in this node's datacenter, whatever its definition says.
+    #[doc(hidden)]
+    pub fn serve_as_test_node(&mut self) {
+        self.is_test_node = true;
     }
 
     /// Executes a client's request. The response goes to `ticket`, at once or later, exactly once.

@@ -14,6 +14,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_ring::ConsistencyLevel;
 use uuid::Uuid;
 
+use super::one_replica;
 use super::processor::QueryProcessor;
 use crate::coordinator::call::ClientCall;
 use crate::shared::client::{ClientResponse, Session};
@@ -66,7 +67,9 @@ impl QueryProcessor {
         let new_uuid = random_uuid(self.context.platform.random(), self.context.platform.random());
         let datacenters: BTreeMap<String, usize> =
             cluster.topology().datacenters().iter().map(|d| (d.name.clone(), d.members.len())).collect();
-        let statement = with_time_of_drop(statement, self.context.clock.stamp_now().cast_signed());
+        let mut statement = with_time_of_drop(statement, self.context.clock.stamp_now().cast_signed());
+        let rewritten =
+            self.is_test_node.then(|| one_replica::rewrite(&mut statement, &cluster.local_datacenter)).flatten();
         let summary = summary(&statement, keyspace.as_deref());
         let is_truncation = matches!(*statement, Statement::Truncate(_));
         let may_lose_tables =
@@ -102,6 +105,7 @@ impl QueryProcessor {
             outcome.warnings.extend(outcome.schema.begin_migrations(&metadata.schema, metadata.epoch() + 1));
             outcome.schema.stamp_streams(&metadata.schema, node.clock.peek(), metadata.epoch());
             let changed = outcome.effect != SchemaEffect::Nothing;
+            outcome.warnings.extend(rewritten.clone().filter(|_| changed));
             if let Some(slot) = &slot {
                 *slot.lock() = (outcome.effect, outcome.warnings);
             }

@@ -5,6 +5,7 @@ mod cloning;
 #[cfg(feature = "rocksdb")]
 pub mod damaged_blocks;
 pub mod drain;
+mod free_ports;
 pub mod fresh_start;
 pub mod lost_tail;
 pub mod running;

@@ -10,6 +10,7 @@ use starling_assembly::{Node, Platform};
 use starling_cluster::{Cluster, ClusterConfig, Identity, journal};
 use starling_format::FormatVersion;
 use starling_links::hello::Greeting;
+use starling_links::tls::Credentials;
 use starling_links::{Inbox, Links};
 use starling_ring::Member;
 use starling_settings::{CommitlogSync, Configuration, Settings, available_processors};
@@ -26,6 +27,7 @@ use uuid::Uuid;
 use crate::server::admin;
 use crate::server::admin::node_source::NodeSource;
 use crate::server::lifecycle::drain::{drain_replica, drain_when_leaving};
+use crate::server::lifecycle::free_ports::{self, ReservedPorts};
 use crate::server::lifecycle::{certificates, cloning, fresh_start, lost_tail, seed_warnings, seeds};
 use crate::server::machine::audit_log::AuditLog;
 use crate::server::machine::disk::disk_space::DiskSpace;
@@ -66,29 +68,40 @@ pub struct Running {
     opened: Arc<Notify>,
     /// Whether the node had left its cluster before this start.
     pub(in crate::server) had_left: bool,
+    _ports: ReservedPorts,
+}
+
+/// What a node is started for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::server) enum Purpose {
+    /// It is or becomes a member of a cluster.
+    Cluster,
+    /// It is new and stays alone, and its data is thrown away.
+    Tests,
 }
 
 /// Starts a node. Returns once it listens for other nodes and for admin requests; [`Running::ready`] waits until it
 /// accepts clients.
 pub async fn start_node(settings: Settings) -> Result<Running> {
-    start(settings.into()).await
+    start(settings.into(), Purpose::Cluster).await
 }
 
-pub(in crate::server) async fn start(configuration: Configuration) -> Result<Running> {
-    let settings = configuration.settings().clone();
+pub(in crate::server) async fn start(configuration: Configuration, purpose: Purpose) -> Result<Running> {
+    let mut settings = configuration.settings().clone();
     settings.validate()?;
+    free_ports::check_seeds(&settings)?;
+    let _ports = free_ports::reserve(&mut settings)?;
     settings.open_doors().iter().for_each(|door| tracing::warn!("{door}"));
     crate::server::machine::security::file_permissions::restrict(&settings);
     let (store, key_ring, mut stored) = open(&settings).await?;
     tokio::time::sleep(stored.pause_before_start(clock::wall_us(), settings.max_clock_skew.ms * 1_000)).await;
-    let identity = identity_of(&settings, &stored, seeds::look_up(&settings, &mut seeds::Lookups::default()).await);
-    let internode = SocketAddr::new(settings.listen_address, settings.storage_port);
     let format_version_max = FormatVersion::new(settings.format_version_max).unwrap_or_default();
     let greeting = Greeting {
         newest_format: format_version_max,
         ..Greeting::new(stored.host_id, stored.generation, &settings.cluster_name)
     };
-    let links = Links::bind(internode, greeting, &settings.server_encryption_options)?;
+    let links = bind_links(&mut settings, greeting, purpose)?;
+    let identity = identity_of(&settings, &stored, seeds::look_up(&settings, &mut seeds::Lookups::default()).await);
     cloning::decide(&settings, &identity.seeds, (&store, &links), &mut stored).await?;
     links.set_compression(settings.internode_compression);
     links.set_cores(available_processors());
@@ -104,13 +117,16 @@ pub(in crate::server) async fn start(configuration: Configuration) -> Result<Run
     let audit = audit.transpose().context("the audit log")?;
     let shards = shard_count(&settings);
     let world = World::new(links.clone(), (store.clone(), key_ring), committers, shards, disk, audit, &settings)?;
-    let config = cluster_config(&settings, format_version_max);
+    let config = cluster_config(&settings, format_version_max, purpose);
     let cluster = Cluster::new(config, identity, stored.log, clock::monotonic_us() / 1_000);
     let platform: Arc<dyn Platform> = world.clone();
     // Operation numbers are above those of all earlier starts.
     let first_sequence = stored.generation << 36;
-    let node =
+    let mut node =
         Node::configured(configuration, cluster, store, platform, shards as u8, first_sequence, stored.clock_ceiling);
+    if purpose == Purpose::Tests {
+        node.queries.serve_as_test_node();
+    }
     announce_unfinished(&node, &world.store).unwrap_or_else(|error| tracing::error!("{error}"));
     node.configuration().guardrails().enforcement_warning().inspect(|warning| tracing::warn!("{warning}"));
     let node = Arc::new(node);
@@ -124,19 +140,48 @@ pub(in crate::server) async fn start(configuration: Configuration) -> Result<Run
     let source = Arc::new(NodeSource::new(reports.clone()));
     let access = admin::Access::new(native.clone(), &settings);
     admin::serve(admin_address, source, access).await?;
-    let cql = settings.socket_address(settings.rpc_address, settings.native_transport_port);
-    let ready_line = format!("ready host_id={} cql={cql} internode={internode} admin={admin_address}", node.host_id());
+    let ready_line = ready_line(&node, &settings, admin_address);
     let background = jobs::start(&reports)?;
     let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));
     let (opened, had_left) = (Arc::default(), node.epoch_log.has_left());
-    let mut running = Running { node, world, native, background, ready_line, tasks, superuser, opened, had_left };
+    let mut running =
+        Running { node, world, native, background, ready_line, tasks, superuser, opened, had_left, _ports };
     running.watch_files_and_names(settings);
     running.spawn_timers();
     Ok(running)
 }
 
-fn cluster_config(settings: &Settings, format_version_max: FormatVersion) -> ClusterConfig {
+/// Opens the port for other nodes, and notes its number in the settings, which may have asked for a free port.
+fn bind_links(settings: &mut Settings, greeting: Greeting, purpose: Purpose) -> Result<Arc<Links>> {
+    let credentials = match purpose {
+        Purpose::Cluster => Credentials::load(&settings.server_encryption_options)?,
+        // With a CA of its own, the node leaves nothing in the home directory, and no other node can join it.
+        Purpose::Tests => Credentials::for_development(&settings.data_dir().join("dev-ca"))?,
+    };
+    let links =
+        Links::bind_with(SocketAddr::new(settings.listen_address, settings.storage_port), greeting, &credentials)?;
+    settings.storage_port = links.local_address()?.port();
+    Ok(links)
+}
+
+fn ready_line(node: &Node, settings: &Settings, admin: SocketAddr) -> String {
+    let for_clients = |port| settings.socket_address(settings.rpc_address, port);
+    let cql = for_clients(settings.native_transport_port);
+    let internode = SocketAddr::new(settings.listen_address, settings.storage_port);
+    // Programs compare this line, so it has the further field only if the node has chosen that port.
+    let is_chosen = node.configuration().settings().native_transport_port_ssl == Some(0);
+    let tls_port =
+        settings.native_transport_port_ssl.filter(|_| is_chosen && settings.client_encryption_options.enabled);
+    let tls = tls_port.map(|port| format!(" cql_tls={}", for_clients(port))).unwrap_or_default();
+    format!("ready host_id={} cql={cql} internode={internode} admin={admin}{tls}", node.host_id())
+}
+
+fn cluster_config(settings: &Settings, format_version_max: FormatVersion, purpose: Purpose) -> ClusterConfig {
     let mut config = ClusterConfig { format_version_max, ..ClusterConfig::default() };
+    if purpose == Purpose::Tests {
+        // It cannot be a member that has lost its disk, so it need not wait for a call from its cluster.
+        config.found_alone_after_ms = 0;
+    }
     config.gossip.phi_convict_threshold = settings.phi_convict_threshold;
     config.founding_seeds = settings.founding_seeds.into();
     config.join_with_tables_expires_ms = settings.joining_node_timeout.ms;

@@ -26,8 +26,12 @@ pub fn init_logging() {
 }
 
 pub(crate) fn init_logging_as(format: LogFormat) {
+    init_logging_with(format, "info");
+}
+
+pub(crate) fn init_logging_with(format: LogFormat, default_level: &str) {
     let initial =
-        std::env::var("STARLING_LOG").ok().filter(|text| parse(text).is_ok()).unwrap_or_else(|| "info".into());
+        std::env::var("STARLING_LOG").ok().filter(|text| parse(text).is_ok()).unwrap_or_else(|| default_level.into());
     let (filter, handle) = reload::Layer::new(parse(&initial).unwrap_or_default());
     // A failed write would be reported on standard error too, with a panic if that fails: a full disk would end the node.
     let output = tracing_subscriber::fmt::layer().log_internal_errors(false).with_writer(std::io::stderr);
