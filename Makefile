@@ -35,7 +35,7 @@ help:
 	@echo 'make released-items     check that the crates keep the released Rust items, and that only the driver offers more'
 	@echo 'make semver  the same, and cargo-semver-checks against the last release'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
-	@echo 'make dist    an archive and a Debian package with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
+	@echo 'make dist    an archive, a Debian package and a Python wheel with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
 	@echo 'make perf    an optimised binary that rebuilds quickly, for experiments: $(CARGO_TARGET_DIR)/perf/starling'
 	@echo 'make check   formatting and lints only'
 	@echo 'make fmt     format the sources'
@@ -57,6 +57,7 @@ build: setup-build
 dist: setup-build
 	$(CARGO) build --profile dist --locked --bin starling
 	deploy/package/build "$(CARGO_TARGET_DIR)/dist/starling" "$(CARGO_TARGET_DIR)/packages"
+	deploy/wheel/build "$(CARGO_TARGET_DIR)/packages"
 
 perf: setup-build
 	$(CARGO) build --profile perf --locked --bin starling

@@ -2,9 +2,11 @@
 //! README.md beside this file says how they are installed.
 
 mod cqlengine;
+mod fixtures;
 mod jaeger;
 pub mod jvm;
 mod langchain;
+mod migrate;
 mod shedlock;
 mod spark;
 mod spring;
