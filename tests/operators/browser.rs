@@ -88,6 +88,14 @@ impl Browser {
         self.post("/execute/sync", &json!({ "script": script, "args": [argument] }))
     }
 
+    /// Types into the element that has the focus. WebDriver writes the tab key as U+E004.
+    pub fn type_keys(&self, text: &str) {
+        let actions =
+            text.chars().flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key })));
+        let actions: Value = actions.collect();
+        self.post("/actions", &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": actions }] }));
+    }
+
     /// Waits until the page's text contains this.
     pub fn wait_for_text(&self, wanted: &str) {
         wait_until(&format!("the page shows {wanted}"), || {

@@ -2,6 +2,7 @@
 
 mod browser;
 mod cluster_settings;
+mod console;
 mod derived_data;
 mod guardrails;
 mod health;

@@ -6,8 +6,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use base64::Engine;
+use serde_json::json;
 
 use super::browser::Browser;
+use super::console::post;
 use super::{Client, settings_file};
 use crate::harness::{Cluster, admin_ok, http, program, wait_until};
 
@@ -50,10 +52,13 @@ pub(super) fn check_every_view(browser: &Browser, cluster: &Cluster, state: &str
             "{text}"
         );
     }
-    assert_eq!(browser.errors(), serde_json::json!([]));
+    assert_eq!(browser.errors(), json!([]));
 }
 
-fn run_in_console(browser: &Browser, statement: &str) {
+pub(super) fn run_in_console(browser: &Browser, statement: &str) {
+    wait_until("the console is idle", || {
+        browser.evaluate("return document.querySelector('.primary').disabled", "") == false
+    });
     let script =
         "document.querySelector('textarea').value = arguments[0]; document.querySelector('.controls button').click()";
     browser.evaluate(script, statement);
@@ -78,12 +83,13 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
         ("/**/ DESCRIBE shop.orders", "CREATE TABLE shop.orders (\n    customer text,", None),
         ("ALTER ROLE nobody WITH PASSWORD = 'secret' AND", "line 1:", None),
         ("SELECT count(*) FROM shop.orders", "1 row in ", None),
+        ("CONSISTENCY ALL", "CONSISTENCY is a command of starling shell", None),
     ] {
         run_in_console(&browser, statement);
         browser.wait_for_text(shown);
         assert_eq!(browser.evaluate("return document.querySelector('mark')?.textContent", "").as_str(), marked);
     }
-    let recall = "const list = document.querySelector('[aria-label=History]'); list.selectedIndex = 2; list.onchange(); \
+    let recall = "const list = document.querySelector('[aria-label=History]'); list.selectedIndex = 3; list.onchange(); \
                   return document.querySelector('textarea').value";
     assert_eq!(browser.evaluate(recall, ""), "/**/ DESCRIBE shop.orders", "a statement with a password is not kept");
 
@@ -174,9 +180,16 @@ fn the_page_and_the_reports_need_a_login_and_permissions() {
     let login = |role| {
         format!("Authorization: Basic {}\r\n", base64::prelude::BASE64_STANDARD.encode(format!("{role}:secret")))
     };
-    for path in ["/", "/v1/cluster/reports/hot_partitions"] {
+    for path in ["/", "/v1/cluster/reports/hot_partitions", "/v1/schema/names", "/v1/resources"] {
         let statuses = [String::new(), login("nobody"), login("watcher")]
             .map(|headers| http(address, "GET", path, &headers).unwrap().0);
+        assert_eq!(statuses, [401, 403, 200], "{path}");
+    }
+    for (path, body) in
+        [("/v1/console/complete", json!({ "before": "USE " })), ("/v1/console/split", json!({ "script": "" }))]
+    {
+        let statuses =
+            [String::new(), login("nobody"), login("watcher")].map(|headers| post(&cluster, path, &headers, &body).0);
         assert_eq!(statuses, [401, 403, 200], "{path}");
     }
     let body = r#"{"statement": "SELECT * FROM shop.orders", "consistency": "ONE"}"#;

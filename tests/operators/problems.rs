@@ -113,7 +113,7 @@ fn point_at_the_start_of_a_chart(cluster: &Cluster, browser: &Browser) {
     let point = "const chart = document.querySelector('.chart'); \
                  chart?.dispatchEvent(new PointerEvent('pointermove', { clientX: 0 })); \
                  const start = chart?.querySelector('text[text-anchor=start]').textContent; \
-                 return Boolean(chart?.previousSibling.textContent.endsWith(`at ${start}`))";
+                 return Boolean(chart?.nextSibling.textContent.endsWith(`at ${start}`))";
     wait_until("the legend has the first values", || browser.evaluate(point, "") == true);
 }
 
@@ -136,6 +136,8 @@ fn planted_problems_are_found_by_one_command_and_on_the_page() {
         find_on_the_page(&cluster, browser);
         check_every_view(browser, &cluster, "healthy");
         point_at_the_start_of_a_chart(&cluster, browser);
+        open_view(browser, &cluster, "table/shop/orders");
+        browser.wait_for_text("This needs the login of a role");
     }
     stop.store(true, Ordering::Relaxed);
     greedy.join().unwrap();

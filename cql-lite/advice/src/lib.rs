@@ -1,6 +1,8 @@
-//! Explains a refused CQL statement to the person who typed it: where the mistake is, and what to write instead.
-//! The shell and the web page's console share this crate.
+//! Explains a refused CQL statement to the person who typed it: where the mistake is, and what to write instead. It also completes
+//! statements. The shell and the web page's console share this crate.
 
+#[doc(hidden)]
+pub mod complete;
 pub mod describe;
 pub mod filtering;
 pub mod grammar;

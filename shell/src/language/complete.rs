@@ -1,15 +1,11 @@
-//! Tab completion. The parser says which keywords and which kinds of names can follow, and the schema has the names.
+//! Tab completion of the shell's commands. Statements are completed as in the web page's console.
 
+use starling_cql_advice::complete::{Context, spaced};
 use starling_cql_lite::lexer::TokenKind;
-use starling_cql_lite::parser::split_statements;
 
-use super::grammar::{Beginning, FUNCTIONS, TABLE_OPTIONS, TYPES};
-use super::schema::{Keyspace, Kind, Schema};
-use super::{BEFORE_TABLE, STATEMENT_WORDS, Word, quoted, table_of, words};
+use super::STATEMENT_WORDS;
+use super::schema::Schema;
 use crate::{command, copy, help};
-
-/// The parser runs once for each keyword, so longer statements get no completion.
-const STATEMENT_BYTES_MAX: usize = 16 << 10;
 
 const LEVELS: &str = "ALL ANY EACH_QUORUM LOCAL_ONE LOCAL_QUORUM LOCAL_SERIAL ONE QUORUM SERIAL THREE TWO";
 
@@ -22,180 +18,47 @@ pub(crate) enum Completion {
     File,
 }
 
-struct Context<'a> {
-    schema: &'a Schema,
-    keyspace: Option<&'a str>,
-    /// The statement up to the word that is completed, as text and as words.
-    beginning: &'a str,
-    before: Vec<Word<'a>>,
-    /// All words of the statement, also those after the cursor.
-    all: Vec<Word<'a>>,
-    /// Whether keywords are written in lower case, as the typed letters are.
-    is_lower_case: bool,
-}
-
 pub(crate) fn complete(text: &str, cursor: usize, schema: &Schema, keyspace: Option<&str>) -> Completion {
-    let nothing = Completion::Words(cursor, Vec::new());
-    let start = split_statements(&text[..cursor]).rest.map_or(cursor, |rest| rest.offset);
-    let mut before = words(&text[start..cursor]);
-    let touches = |word: &mut Word<'_>| start + word.start + word.text.len() == cursor;
-    let is_name = |word: &Word<'_>| word.kind == TokenKind::Word || word.text.starts_with('"');
-    if before.last().is_some_and(|word| word.kind == TokenKind::Unterminated && !is_name(word)) {
-        let takes_file = before[0].is_any(&["copy", "source", "capture"]);
-        return if takes_file { Completion::File } else { nothing };
+    let kind = |keyspace: &str, name: &str| schema.kind(keyspace, name);
+    let context = Context::new(text, cursor, &schema.names, &kind, keyspace);
+    if context.is_in_string() && context.before[0].is_any(&["copy", "source", "capture"]) {
+        return Completion::File;
     }
-    let typed = before.pop_if(|word| touches(word) && is_name(word)).map_or("", |word| word.text);
-    let beginning = &text[start..cursor - typed.len()];
-    if beginning.len() > STATEMENT_BYTES_MAX {
-        return nothing;
-    }
-    let is_lower_case = typed.starts_with(|first: char| first.is_ascii_lowercase());
-    let context = Context { schema, keyspace, beginning, before, all: words(&text[start..]), is_lower_case };
-    let key = |word: &str| word.trim_start_matches('"').to_lowercase();
-    let mut candidates = context.candidates();
-    candidates.retain(|candidate| key(candidate).starts_with(&key(typed)));
-    candidates.sort_by_key(|candidate| key(candidate));
-    candidates.dedup();
-    Completion::Words(cursor - typed.len(), candidates)
+    let (start, words) = context.complete(candidates);
+    Completion::Words(start, words)
 }
 
-fn spaced(list: &str) -> impl Iterator<Item = String> {
-    list.split_whitespace().map(str::to_owned)
+fn candidates(context: &Context<'_>) -> Vec<String> {
+    let Some(first) = context.before.first() else {
+        let commands = command::SUPPORTED.iter().filter(|word| !["?", "CLS", "DESC"].contains(word));
+        return context.keywords(STATEMENT_WORDS.iter().chain(commands).copied());
+    };
+    match (first.text.to_ascii_uppercase().as_str(), context.before.len()) {
+        ("CONSISTENCY", 1) => context.keywords(LEVELS.split(' ')),
+        ("SERIAL", 1) => context.keywords(["CONSISTENCY"]),
+        ("SERIAL", 2) => context.keywords(["SERIAL", "LOCAL_SERIAL"]),
+        ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED", 1) => context.keywords(["ON", "OFF"]),
+        ("FORMAT", 1) => context.keywords(["TABLE", "CSV", "JSON", "JSONL", "MARKDOWN"]),
+        ("SHOW", 1) => context.keywords(["VERSION", "HOST", "SESSION", "TABLES", "VIEWS", "STREAMS"]),
+        ("HELP", 1) => context.keywords(help::topics()),
+        ("\\", 1) => spaced("chart d dv l q watch").collect(),
+        ("\\", _) => context.tables_and_views(),
+        ("COPY", _) => for_copy(context),
+        _ => context.for_statement(),
+    }
 }
 
-impl Context<'_> {
-    fn keywords<'k>(&self, keywords: impl IntoIterator<Item = &'k str>) -> Vec<String> {
-        let written = |word: &str| if self.is_lower_case { word.to_lowercase() } else { word.to_owned() } + " ";
-        keywords.into_iter().map(written).collect()
-    }
-
-    fn candidates(&self) -> Vec<String> {
-        let Some(first) = self.before.first() else {
-            let commands = command::SUPPORTED.iter().filter(|word| !["?", "CLS", "DESC"].contains(word));
-            return self.keywords(STATEMENT_WORDS.iter().chain(commands).copied());
-        };
-        match (first.text.to_ascii_uppercase().as_str(), self.before.len()) {
-            ("CONSISTENCY", 1) => self.keywords(LEVELS.split(' ')),
-            ("SERIAL", 1) => self.keywords(["CONSISTENCY"]),
-            ("SERIAL", 2) => self.keywords(["SERIAL", "LOCAL_SERIAL"]),
-            ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED", 1) => self.keywords(["ON", "OFF"]),
-            ("FORMAT", 1) => self.keywords(["TABLE", "CSV", "JSON", "JSONL", "MARKDOWN"]),
-            ("SHOW", 1) => self.keywords(["VERSION", "HOST", "SESSION", "TABLES", "VIEWS", "STREAMS"]),
-            ("HELP", 1) => self.keywords(help::topics()),
-            ("\\", 1) => spaced("chart d dv l q watch").collect(),
-            ("\\", _) => self.tables_and_views(),
-            ("COPY", _) => self.for_copy(),
-            _ => self.for_statement(),
-        }
-    }
-
-    fn for_copy(&self) -> Vec<String> {
-        let last = self.before[self.before.len() - 1];
-        let has = |kind| self.before.iter().any(|word| word.kind == kind);
-        match self.before.iter().find(|word| word.is_any(&["from", "to"])) {
-            None if self.before.len() == 1 || last.kind == TokenKind::Dot => self.tables_and_views(),
-            None if has(TokenKind::LeftParen) && !has(TokenKind::RightParen) => self.columns(),
-            None => self.keywords(["FROM", "TO"]),
-            Some(direction) if *direction == last => self.keywords([if last.is("to") { "STDOUT" } else { "STDIN" }]),
-            Some(direction) if last.is_any(&["with", "and"]) => self.keywords(copy::option_names(direction.is("from"))),
-            Some(_) if last.kind == TokenKind::Eq => Vec::new(),
-            Some(_) => self.keywords([if has(TokenKind::Eq) { "AND" } else { "WITH" }]),
-        }
-    }
-
-    fn for_statement(&self) -> Vec<String> {
-        let (beginning, last) = (Beginning(self.beginning), self.before[self.before.len() - 1]);
-        if matches!(self.before[..], [verb, .., option, sign] if verb.is_any(&["create", "alter"]) && option.is("cdc") && sign.kind == TokenKind::Eq)
-        {
-            return spaced("true false").collect();
-        }
-        let mut found = self.keywords(beginning.keywords(last.text));
-        if !beginning.accepts_name() {
-            if beginning.accepts_function() {
-                found.extend(spaced(FUNCTIONS));
-            }
-            return found;
-        }
-        // The keyword that decides the kind of name comes before `keyspace.` and IF EXISTS.
-        let unqualified =
-            &self.before[..self.before.len().saturating_sub(if last.kind == TokenKind::Dot { 2 } else { 0 })];
-        let deciding = unqualified.iter().rfind(|word| !word.is_any(&["if", "not", "exists"])).unwrap_or(&last);
-        let is_create = self.before[0].is("create");
-        match deciding.text.to_ascii_lowercase().as_str() {
-            "keyspace" | "use" if !is_create => {
-                found.extend(self.schema.names.keyspaces.keys().map(|name| quoted(name)))
-            }
-            "keyspace" | "role" | "user" => {}
-            "table" | "type" | "index" | "view" if is_create => found.extend(self.qualified(|_, _| Vec::new())),
-            "type" => found.extend(self.qualified(|_, keyspace| keyspace.types.iter().collect())),
-            "index" => found.extend(self.qualified(|_, keyspace| keyspace.indexes.iter().collect())),
-            "describe" | "desc" => found.extend(self.tables_and_views()),
-            "view" => found.extend(self.of_kinds(&[Kind::View])),
-            "from" if !is_create && self.before.iter().any(|word| word.is("select")) => {
-                found.extend(self.of_kinds(&[Kind::Table, Kind::View, Kind::Stream]));
-            }
-            word if BEFORE_TABLE.contains(&word) && (word != "like" || is_create) => {
-                found.extend(self.of_kinds(&[Kind::Table]))
-            }
-            _ if beginning.accepts_type() => {
-                found = spaced(TYPES).collect();
-                found.extend(self.current().into_iter().flat_map(|keyspace| &keyspace.types).map(|name| quoted(name)));
-            }
-            "with" | "and"
-                if self.before[0].is_any(&["create", "alter"]) && self.before.iter().any(|word| word.is("with")) =>
-            {
-                found.extend(self.options())
-            }
-            _ => {
-                let columns = if beginning.accepts_column() { self.columns() } else { Vec::new() };
-                let is_selector = !self.before.iter().any(|word| word.is("from"));
-                let has_functions = beginning.accepts_function() && (columns.is_empty() || is_selector);
-                found.extend(columns.into_iter().chain(spaced(FUNCTIONS).filter(|_| has_functions)));
-            }
-        }
-        found
-    }
-
-    /// The options of the keyspace, table or view that the statement creates or alters.
-    fn options(&self) -> impl Iterator<Item = String> {
-        let is_about = |object| self.before.get(1).is_some_and(|word| word.is(object));
-        let is_view = is_about("materialized");
-        spaced(if is_about("keyspace") { "replication durable_writes" } else { TABLE_OPTIONS })
-            .filter(move |option| !is_view || !["cdc", "default_time_to_live"].contains(&option.as_str()))
-    }
-
-    fn current(&self) -> Option<&Keyspace> {
-        self.schema.names.keyspaces.get(self.keyspace?)
-    }
-
-    /// After `keyspace.`, the names in that keyspace. Otherwise those in the current keyspace, and the keyspaces.
-    fn qualified(&self, names: impl for<'k> Fn(&str, &'k Keyspace) -> Vec<&'k String>) -> Vec<String> {
-        let keyspaces = &self.schema.names.keyspaces;
-        let listed = |keyspace: Option<&str>| -> Vec<String> {
-            let found = keyspace.and_then(|name| Some(names(name, keyspaces.get(name)?)));
-            found.unwrap_or_default().into_iter().map(|name| quoted(name)).collect()
-        };
-        match self.before.as_slice() {
-            [.., keyspace, dot] if dot.kind == TokenKind::Dot => listed(keyspace.name().as_deref()),
-            _ => listed(self.keyspace).into_iter().chain(keyspaces.keys().map(|name| quoted(name) + ".")).collect(),
-        }
-    }
-
-    fn of_kinds(&self, kinds: &[Kind]) -> Vec<String> {
-        self.qualified(|name, keyspace| {
-            keyspace.tables.keys().filter(|table| kinds.contains(&self.schema.kind(name, table))).collect()
-        })
-    }
-
-    fn tables_and_views(&self) -> Vec<String> {
-        self.of_kinds(&[Kind::Table, Kind::View])
-    }
-
-    fn columns(&self) -> Vec<String> {
-        let table = table_of(&self.all, self.before.len());
-        let columns = table
-            .and_then(|(keyspace, table)| self.schema.names.columns(keyspace.as_deref().or(self.keyspace), &table));
-        columns.unwrap_or_default().iter().map(|name| quoted(name)).collect()
+fn for_copy(context: &Context<'_>) -> Vec<String> {
+    let last = context.before[context.before.len() - 1];
+    let has = |kind| context.before.iter().any(|word| word.kind == kind);
+    match context.before.iter().find(|word| word.is_any(&["from", "to"])) {
+        None if context.before.len() == 1 || last.kind == TokenKind::Dot => context.tables_and_views(),
+        None if has(TokenKind::LeftParen) && !has(TokenKind::RightParen) => context.columns(),
+        None => context.keywords(["FROM", "TO"]),
+        Some(direction) if *direction == last => context.keywords([if last.is("to") { "STDOUT" } else { "STDIN" }]),
+        Some(direction) if last.is_any(&["with", "and"]) => context.keywords(copy::option_names(direction.is("from"))),
+        Some(_) if last.kind == TokenKind::Eq => Vec::new(),
+        Some(_) => context.keywords([if has(TokenKind::Eq) { "AND" } else { "WITH" }]),
     }
 }
 

@@ -5,5 +5,5 @@ pub(crate) mod highlight;
 pub(crate) mod schema;
 
 pub(crate) use starling_cql_advice::{
-    BEFORE_TABLE, STATEMENT_WORDS, Word, grammar, qualified_name, quoted, sql, suggest, table_of, words,
+    STATEMENT_WORDS, Word, grammar, qualified_name, quoted, sql, suggest, table_of, words,
 };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+pub(crate) use starling_cql_advice::complete::Kind;
 use starling_cql_advice::names;
 pub(crate) use starling_cql_advice::names::Keyspace;
 use starling_driver::{ConsistencyLevel, DriverError, FromRow, NodeSession, QueryOptions};
@@ -17,14 +18,6 @@ pub(crate) const CAPTURED_TABLES: &str =
 pub(crate) const CHANGES_SUFFIX: &str = "_changes";
 /// The most used columns that such a table has beside the captured columns. `system_schema` does not list them.
 const CHANGE_COLUMNS: &str = "shard sequence last_sequence complete_until operation change_id issued_at stamp";
-
-/// The kinds of objects that SELECT reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Table,
-    View,
-    Stream,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Schema {

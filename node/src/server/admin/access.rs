@@ -111,7 +111,7 @@ impl Access {
         }
         // Statements run with the permissions of a role, so the console always needs a login.
         let is_console = path == super::console::PATH;
-        let is_reading = *method == Method::GET;
+        let is_reading = only_reads(method, path);
         let is_trusted =
             self.trusts_loopback && requester.is_local() && (is_reading || is_console || !self.has_second_listener);
         // A trusted client's password is checked too, unless the node is still joining and knows no roles.
@@ -186,6 +186,11 @@ impl Access {
     }
 }
 
+/// The console's editor sends its text with POST, because the text may be long or hold a password.
+fn only_reads(method: &Method, path: &str) -> bool {
+    *method == Method::GET || super::console::EDITOR_PATHS.contains(&path)
+}
+
 /// Answers requests that are allowed.
 pub async fn check(
     State(access): State<Arc<Access>>,
@@ -210,7 +215,7 @@ pub async fn check(
                     .from(Some(requester.address))
             };
             request.extensions_mut().insert(Arc::new(session.unwrap_or_else(anonymous)));
-            if *request.method() == Method::GET {
+            if only_reads(request.method(), request.uri().path()) {
                 return next.run(request).await;
             }
             let response = next.run(request).await;

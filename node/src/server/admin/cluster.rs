@@ -25,7 +25,8 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of members that all such requests together ask at a time. It leaves room for the other calls between nodes.
 const CALLS_MAX: usize = relay::CALLS_MAX / 2;
 /// What can be asked besides the reports. None of it calls other nodes in turn.
-const PATHS: [&str; 8] = ["info", "health", "events", "hints", "repair", "restore", "settings/sources", "transfers"];
+const PATHS: [&str; 9] =
+    ["info", "health", "events", "hints", "repair", "resources", "restore", "settings/sources", "transfers"];
 
 struct Gatherer {
     reports: Arc<Reports>,

@@ -12,6 +12,7 @@ use starling_assembly::ClusterState;
 use starling_catalog::schema::Table;
 use starling_catalog::schema::create_statement::{create_index, create_table, create_view};
 use starling_cql_advice::describe::briefly;
+use starling_cql_advice::quoted;
 use starling_query::plan::partition_key_of;
 use starling_query::system::{Fact, PARTITIONER, RELEASE_VERSION, SNITCH};
 use starling_ring::Token;
@@ -30,6 +31,8 @@ pub(super) fn routes(reports: Arc<Reports>) -> Router {
         .route("/v1/schema", get(schema))
         .route("/v1/endpoints", get(endpoints))
         .route("/v1/ownership", get(ownership))
+        .route("/v1/ownership/keyspaces", get(ownership_of_keyspaces))
+        .route("/v1/resources", get(resources))
         .with_state(reports)
 }
 
@@ -47,11 +50,14 @@ fn to_json(fact: Fact) -> Value {
     }
 }
 
-/// With `refresh=true`, the tables are measured first. With `last=N`, only the last rows are sent.
+/// With `refresh=true`, the tables are measured first, and with `refresh=small` only the small ones. With `last=N`,
+/// only the last rows are sent.
 async fn report(State(reports): State<Arc<Reports>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
     let build = move || {
-        if argument(query.as_deref(), "refresh") == Some("true") {
-            reports.survey.refresh(&reports.node, &reports.world.store);
+        match argument(query.as_deref(), "refresh") {
+            Some("true") => reports.survey.refresh(&reports.node, &reports.world.store),
+            Some("small") => reports.survey.refresh_small(&reports.node, &reports.world.store),
+            _ => {}
         }
         let rows = reports
             .rows(&name)
@@ -84,6 +90,7 @@ async fn info(State(reports): State<Arc<Reports>>) -> Response {
             "partitioner": PARTITIONER,
             "schema_version": cluster.as_ref().map(|cluster| cluster.schema_version().to_string()),
             "serves_clients": native.serves_clients(),
+            "needs_login": native.needs_login(),
             "uptime_seconds": world.started.elapsed().as_secs(),
             "load_bytes": size.disk_bytes + size.unflushed_bytes,
             "disk_free_bytes": world.disk.free_bytes(),
@@ -95,6 +102,10 @@ async fn info(State(reports): State<Arc<Reports>>) -> Response {
         }))
     };
     answer(tokio::task::spawn_blocking(build).await)
+}
+
+async fn resources(State(reports): State<Arc<Reports>>) -> Response {
+    answer(tokio::task::spawn_blocking(move || Ok(reports.resources.report(&reports))).await)
 }
 
 async fn health(State(reports): State<Arc<Reports>>) -> Response {
@@ -119,6 +130,7 @@ async fn schema(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) 
         let statements: Vec<String> = [briefly(&definition)].into_iter().chain(indexes).collect();
         let keyspace = cluster.metadata.schema.keyspaces.get(&table.keyspace);
         Ok(json!({
+            "cql": format!("{}.{}", quoted(&table.keyspace), quoted(&table.name)),
             "statements": statements,
             "replication": keyspace.map(|found| found.replication.options()),
             "base_table": table.as_view().map(|(base, _)| &base.name),
@@ -168,24 +180,36 @@ async fn endpoints(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuer
     answer::<()>(Ok(find()))
 }
 
-/// By host id: the share of a keyspace's data that the member stores.
+/// By host id: the share of a keyspace's data that the member stores. `None` if there is no such keyspace.
+fn shares(cluster: &ClusterState, keyspace: &str) -> Option<Map<String, Value>> {
+    let members = cluster.topology().members();
+    let mut shares = vec![0.0; members.len()];
+    for (start, end, replicas) in cluster.placement(keyspace)?.ranges() {
+        replicas
+            .iter()
+            .for_each(|index| shares[usize::from(*index)] += start.distance_to(end) as f64 / u64::MAX as f64);
+    }
+    Some(members.iter().zip(shares).map(|(member, share)| (member.host_id.to_string(), share.into())).collect())
+}
+
 async fn ownership(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) -> Response {
     let find = || {
         let cluster = member_cluster_state(&reports)?;
         let keyspace = text(query.as_deref(), "keyspace").unwrap_or_default();
-        let placement = cluster.placement(&keyspace);
-        let placement =
-            placement.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, format!("there is no keyspace {keyspace}")))?;
-        let members = cluster.topology().members();
-        let mut shares = vec![0.0; members.len()];
-        for (start, end, replicas) in placement.ranges() {
-            replicas
-                .iter()
-                .for_each(|index| shares[usize::from(*index)] += start.distance_to(end) as f64 / u64::MAX as f64);
-        }
-        let by_host: Map<String, Value> =
-            members.iter().zip(shares).map(|(member, share)| (member.host_id.to_string(), share.into())).collect();
-        Ok(json!({ "shares": by_host }))
+        let missing = || Refused::new(StatusCode::NOT_FOUND, format!("there is no keyspace {keyspace}"));
+        let shares = shares(&cluster, &keyspace).ok_or_else(missing)?;
+        Ok(json!({ "shares": shares }))
     };
     answer::<()>(Ok(find()))
+}
+
+async fn ownership_of_keyspaces(State(reports): State<Arc<Reports>>) -> Response {
+    let build = move || {
+        let cluster = member_cluster_state(&reports)?;
+        let names = cluster.metadata.schema.keyspaces.keys();
+        let keyspaces: Map<String, Value> =
+            names.filter_map(|name| Some((name.clone(), Value::Object(shares(&cluster, name)?)))).collect();
+        Ok(json!({ "keyspaces": keyspaces }))
+    };
+    answer(tokio::task::spawn_blocking(build).await)
 }

@@ -26,6 +26,7 @@ pub(super) fn routes(node: Arc<Node>) -> Router {
         .route("/v1/settings/cluster", changing(Scope::Cluster, true))
         .route("/v1/settings/cluster/reset", changing(Scope::Cluster, false))
         .route("/v1/settings/sources", get(sources))
+        .route("/v1/settings/descriptions", get(descriptions))
         .with_state(node)
 }
 
@@ -70,6 +71,11 @@ async fn change(node: Arc<Node>, query: Option<String>, scope: Scope, has_value:
 
 fn values(node: &Node) -> Value {
     node.configuration().changeable().into_iter().map(|(name, value, _)| (name, value)).collect()
+}
+
+/// By name: what each setting does. Guardrails are not listed.
+async fn descriptions() -> axum::Json<Value> {
+    axum::Json(Configuration::declared().into_iter().map(|setting| (setting.key, setting.description)).collect())
 }
 
 async fn sources(State(node): State<Arc<Node>>) -> axum::Json<Value> {

@@ -2,10 +2,12 @@
 
 use serde_json::{Value, json};
 use starling_assembly::ClusterState;
+use starling_catalog::schema::Schema;
 use starling_catalog::schema::create_statement::{create_index, create_table, create_type, create_view};
-use starling_catalog::schema::{Column, Schema};
 use starling_cql_advice::suggest::{self, Missing};
-use starling_cql_advice::{filtering, names, place, sql, table_of, words};
+use starling_cql_advice::{filtering, place, sql, table_of, words};
+
+use super::names::{column_names, names_in};
 
 /// The answer to the console: the server's message, the position of the wrong word in characters, and a sentence of advice.
 /// `current` is the keyspace in use.
@@ -33,19 +35,6 @@ pub(super) fn explain(message: &str, statement: &str, current: Option<&str>, clu
     let fitting = format!("'replication_factor': {}", smallest.unwrap_or(3).clamp(1, 3));
     let advice = advice.map(|advice| advice.replace("'replication_factor': 3", &fitting));
     json!({ "error": message, "at": at, "advice": advice })
-}
-
-fn column_names(columns: &[Column]) -> Vec<String> {
-    columns.iter().map(|column| column.name.to_string()).collect()
-}
-
-fn names_in(schema: &Schema) -> names::Schema {
-    let mut known = names::Schema::default();
-    for (name, keyspace) in &schema.keyspaces {
-        let tables = keyspace.tables.iter().map(|(name, table)| (name.clone(), column_names(&table.columns)));
-        known.keyspace(name.clone()).tables = tables.collect();
-    }
-    known
 }
 
 fn key_advice(statement: &str, current: Option<&str>, schema: &Schema) -> Option<String> {

@@ -1,6 +1,8 @@
 //! The web page's console: runs one CQL statement with the permissions of the role that has logged in.
 
 mod advice;
+mod editor;
+mod names;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,8 +10,10 @@ use std::time::Instant;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
+use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -25,7 +29,11 @@ use crate::server::management::reports::Reports;
 use crate::server::platform::refused::Refused;
 
 pub(super) const PATH: &str = "/v1/console";
-/// The console shows the first page of a result, with this many rows at most.
+const SPLIT_PATH: &str = "/v1/console/split";
+const COMPLETE_PATH: &str = "/v1/console/complete";
+/// The routes that look at a text, and run nothing.
+pub(super) const EDITOR_PATHS: [&str; 2] = [SPLIT_PATH, COMPLETE_PATH];
+/// A page of a result has this many rows at most.
 const ROWS_MAX: u32 = 200;
 /// A longer value is cut off.
 const VALUE_CHARS_MAX: usize = 2_000;
@@ -35,6 +43,9 @@ struct Input {
     statement: String,
     consistency: String,
     keyspace: Option<String>,
+    page_size: Option<u32>,
+    /// From the answer with the previous page.
+    paging_state: Option<String>,
 }
 
 struct Waiting(Mutex<Option<oneshot::Sender<ClientResponse>>>);
@@ -49,7 +60,12 @@ impl ClientSink for Waiting {
 }
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {
-    Router::new().route(PATH, post(console)).with_state(reports)
+    Router::new()
+        .route(PATH, post(console))
+        .route(SPLIT_PATH, post(editor::split))
+        .route(COMPLETE_PATH, post(editor::complete))
+        .route("/v1/schema/names", get(names::list))
+        .with_state(reports)
 }
 
 /// The body has to be `application/json`, which a browser sends to another site only after a preflight request. The admin API never
@@ -101,7 +117,11 @@ async fn run(reports: &Reports, session: Arc<Session>, input: &Input) -> Result<
     let level = ConsistencyLevel::ALL_LEVELS.into_iter().find(|level| level.name() == input.consistency);
     let level = level.ok_or_else(|| wrong(format!("{} is not a consistency level", input.consistency)))?;
     let (text, keyspace) = (input.statement.clone(), input.keyspace.as_deref().map(Arc::from));
-    let parameters = Parameters { page_size: Some(ROWS_MAX), keyspace, ..Parameters::new(level, BoundValues::NONE) };
+    let page_size = Some(input.page_size.unwrap_or(ROWS_MAX).clamp(1, ROWS_MAX));
+    let paging_state = input.paging_state.as_ref().map(|text| BASE64_STANDARD.decode(text)).transpose();
+    let paging_state = paging_state.map_err(|_| wrong("paging_state has to be from an earlier answer".to_owned()))?;
+    let paging_state = paging_state.map(bytes::Bytes::from);
+    let parameters = Parameters { page_size, paging_state, keyspace, ..Parameters::new(level, BoundValues::NONE) };
     let ((sender, response), node) = (oneshot::channel(), reports.node.clone());
     let ticket = ClientTicket { sink: Arc::new(Waiting(Mutex::new(Some(sender)))), request: 0 };
     node.open_account(&session);
@@ -134,6 +154,7 @@ fn to_json(response: ClientResponse, is_describe: bool) -> Result<Value, String>
                 .collect();
             let (rows, has_more) = (rows.collect::<Value>(), page.paging_state.is_some());
             let mut answer = json!({ "columns": heads, "rows": rows, "has_more": has_more, "warnings": warnings });
+            answer["paging_state"] = page.paging_state.as_ref().map(|state| BASE64_STANDARD.encode(state)).into();
             if let Some(place) = columns.iter().position(|column| is_describe && column.name == "create_statement") {
                 let texts =
                     page.rows().filter_map(|row| Some(String::from_utf8_lossy(row.get(place)?.as_ref()?).into_owned()));

@@ -1,11 +1,16 @@
 // Asks the admin API, and remembers the last answer of each node so that a node that is down keeps its figures.
 
+/// <reference lib="es2024" />
+
 const TIMEOUT_MS = 20000;
 
 /** @typedef {{address: string, hostId: string, answer: any, at: number, error?: string}} NodeAnswer */
+/** @typedef {Record<string, any>} Row An object from the admin API. */
 
 /** @type {Map<string, {answer: any, at: number}>} By path and host id. */
 const remembered = new Map();
+/** @type {Map<string, Promise<any>>} By path. Panels that need the same figures share one request. */
+const inFlight = new Map();
 
 /**
  * The `cause` of an error is the node's answer.
@@ -14,7 +19,15 @@ const remembered = new Map();
  * @param {number} [timeoutMs]
  * @returns {Promise<any>}
  */
-export async function ask(path, body, timeoutMs = TIMEOUT_MS) {
+export function ask(path, body, timeoutMs = TIMEOUT_MS) {
+  if (body) return send(path, body, timeoutMs);
+  const answer = inFlight.get(path) ?? send(path, undefined, timeoutMs).finally(() => inFlight.delete(path));
+  inFlight.set(path, answer);
+  return answer;
+}
+
+/** @type {(path: string, body: object|undefined, timeoutMs: number) => Promise<any>} */
+async function send(path, body, timeoutMs) {
   const post = body && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
   // A URL with a password in it cannot be the base of a request.
   const url = new URL(`v1/${path}`, location.origin + location.pathname);
@@ -32,11 +45,12 @@ export async function ask(path, body, timeoutMs = TIMEOUT_MS) {
  * @returns {Promise<NodeAnswer[]>}
  */
 export async function askAll(path) {
+  /** @type {{nodes: Row[]}} */
   const { nodes } = await ask(`cluster/${path}`);
   return nodes.map(({ host_id: hostId, address, answer, error }) => {
     const key = `${path.split("?")[0]} ${hostId}`;
     if (answer) remembered.set(key, { answer, at: Date.now() });
-    return { hostId, address, error, ...remembered.get(key) };
+    return { hostId, address, error, answer: undefined, at: 0, ...remembered.get(key) };
   });
 }
 
@@ -44,31 +58,40 @@ export async function askAll(path) {
  * The rows of all nodes in one list. Each gets its `node`, and `localTime`, which converts that node's times to this browser's clock.
  * @param {NodeAnswer[]} nodes
  * @param {string} [field]
- * @returns {any[]}
+ * @returns {Row[]}
  */
 export function rowsOf(nodes, field = "rows") {
   return nodes.flatMap(({ address, hostId, answer, at, error }) => {
     const localTime = (/** @type {number} */ time) => time + at - answer.now;
-    return (answer?.[field] ?? []).map((row) => ({ ...row, node: address, hostId, isStale: Boolean(error), localTime }));
+    return (answer?.[field] ?? []).map((/** @type {Row} */ row) => ({ ...row, node: address, hostId, isStale: Boolean(error), localTime }));
   });
 }
 
 /**
  * Merges the rows that have equal values in the columns `by`.
- * @param {any[]} rows
+ * @param {Row[]} rows
  * @param {{by: string[], sum?: string[], max?: string[], min?: string[]}} columns
- * @returns {any[]}
+ * @returns {Row[]}
  */
 export function merge(rows, { by, sum = [], max = [], min = [] }) {
+  /** @type {[string[], (a: number, b: number) => number][]} */
+  const combinations = [[sum, (a, b) => a + b], [max, Math.max], [min, Math.min]];
   const groups = Map.groupBy(rows, (row) => JSON.stringify(by.map((name) => row[name])));
   return [...groups.values()].map((group) => {
+    /** @type {Row} */
     const merged = { ...group[0], isStale: group.every((row) => row.isStale) };
-    for (const [names, combine] of [[sum, (a, b) => a + b], [max, Math.max], [min, Math.min]]) {
+    for (const [names, combine] of combinations) {
       for (const name of names) {
-        const values = group.map((row) => row[name]).filter((value) => value !== null);
+        const values = group.map((row) => row[name]).filter((value) => value !== null && value !== undefined);
         merged[name] = values.length ? values.reduce((a, b) => combine(a, b)) : null;
       }
     }
     return merged;
   });
 }
+
+/** Sorts the rows by a number, the highest first. @type {(rows: Row[], value: (row: Row) => number) => Row[]} */
+export const descending = (rows, value) => rows.sort((a, b) => value(b) - value(a));
+
+/** Whether a node has failed to answer because its release lacks the route. @type {(node: NodeAnswer) => boolean} */
+export const lacksRoute = (node) => Boolean(node.error?.includes("answered 404"));

@@ -1,9 +1,11 @@
 // The ring and the line charts, as SVG.
 
-import { element, percent } from "./parts.js";
+import { bytes, element, note, percent } from "./parts.js";
 
-/** The colours of the first nodes. They differ in hue and in lightness, and suit both themes. */
-const NODE_COLOURS = ["#1f6fd0", "#e69f00", "#009e73", "#d9539b", "#7fcdf0", "#8c5a2b", "#9a7be8", "#b5c92e"];
+/** @typedef {import("./api.js").Row} Row */
+
+/** The colours of the first nodes. They differ in hue and in lightness, and suit both themes. None is green or red, which stand for states. */
+const NODE_COLOURS = ["#1f6fd0", "#e69f00", "#cc5fc4", "#3fb8d8", "#6f52c9", "#8c5a2b"];
 /** Steps of this many degrees around the colour wheel never return to a hue. */
 const GOLDEN_ANGLE = 137.508;
 /** A line is interrupted where two points are further apart than this. */
@@ -41,7 +43,7 @@ export function ring(nodes) {
   const tokens = nodes.flatMap((node, index) => node.tokens.map((token) => ({ at: Number(token) / 2 ** 64 + 0.5, token, node, index })));
   tokens.sort((a, b) => a.at - b.at);
   const arcs = tokens.map(({ at, token, node, index }, place) => {
-    const start = tokens.at(place - 1).at - (place === 0 ? 1 : 0);
+    const start = tokens[(place || tokens.length) - 1].at - (place === 0 ? 1 : 0);
     const dashes = { pathLength: 1, "stroke-dasharray": `${at - start} ${1 - at + start}`, "stroke-dashoffset": -start };
     const classes = node.state.startsWith("U") ? "" : "down";
     const circle = { cx: 100, cy: 100, r: 84, transform: "rotate(-90 100 100)", class: classes, ...dashes };
@@ -55,48 +57,70 @@ export function ring(nodes) {
 /** The lowest of 1, 2, 5, 10 and so on that is at least `value`. @type {(value: number) => number} */
 function roundUp(value) {
   const power = 10 ** Math.floor(Math.log10(value));
-  return [1, 2, 5, 10].map((factor) => factor * power).find((round) => round >= value);
+  return [1, 2, 5].map((factor) => factor * power).find((round) => round >= value) ?? 10 * power;
+}
+
+/** The top of an axis. @type {(value: number, format: (value: number) => string) => number} */
+function axisTop(value, format) {
+  const unit = format === bytes ? 1024 ** Math.floor(Math.log2(value) / 10) : 1;
+  return unit * roundUp(value / unit);
+}
+
+/** The width in pixels of a panel's content, if so many panels stand side by side on a wide screen. @type {(panels: number) => number} */
+const panelWidth = (panels) => (innerWidth <= 900 ? innerWidth - 54 : (Math.min(innerWidth, 1500) - 24) / panels - 50);
+
+/** A line's title, its field, and its class or the index of its node. @typedef {[string, string, string|number]} Series */
+
+/** @type {<T extends HTMLElement|SVGElement>(target: T, style: Series[2]) => T} */
+function styled(target, style) {
+  if (typeof style === "number") return inNodeColour(target, style);
+  target.classList.add(style);
+  return target;
 }
 
 /**
- * @param {any[]} rows In order of their `time`.
- * @param {[string, string, string][]} series Each with its title, field and class.
+ * @param {Row[]} rows In order of their `time`.
+ * @param {Series[]} series
  * @param {(value: number) => string} format
+ * @param {{panels?: number, incomplete?: {until: number, reason: string}}} [options] The time before `until` is shaded.
  * @returns {HTMLElement}
  */
-export function lines(rows, series, format) {
-  if (rows.length < 2) return element("p", { className: "note" }, "The chart appears when the nodes have run for half a minute.");
-  const [width, height, left, top, bottom] = [Math.min(600, innerWidth - 50), 190, 62, 8, 168];
-  const [first, last] = [rows[0].time, rows.at(-1).time];
-  const highest = roundUp(Math.max(1, ...rows.flatMap((row) => series.map(([, field]) => row[field] ?? 0))));
-  const x = (time) => left + ((width - left - 2) * (time - first)) / (last - first);
-  const y = (value) => bottom - ((bottom - top) * value) / highest;
+export function lines(rows, series, format, { panels = 2, incomplete } = {}) {
+  if (rows.length < 2) return note("The chart appears when the nodes have run for half a minute.");
+  const [width, height, left, top, bottom] = [panelWidth(panels), 160, 68, 8, 138];
+  const latest = rows[rows.length - 1];
+  const [first, last] = [rows[0].time, latest.time];
+  const highest = axisTop(Math.max(1, ...rows.map((row) => Math.max(...series.map(([, field]) => row[field] ?? 0)))), format);
+  const x = (/** @type {number} */ time) => left + ((width - left - 2) * (time - first)) / (last - first);
+  const y = (/** @type {number} */ value) => bottom - ((bottom - top) * value) / highest;
   const grid = [0, highest / 2, highest].flatMap((value) => [
     shape("line", { x1: left, x2: width, y1: y(value), y2: y(value) }),
     shape("text", { x: left - 6, y: y(value) + 4, "text-anchor": "end" }, format(value)),
   ]);
   const times = [[first, "start"], [last, "end"]].map(([time, anchor]) =>
     shape("text", { x: x(time), y: height - 4, "text-anchor": anchor }, new Date(time).toLocaleTimeString()));
-  const paths = series.map(([, field, className]) => {
-    const known = rows.filter((row) => row[field] !== null);
-    const isJoined = (place) => place > 0 && known[place].time - known[place - 1].time <= GAP_MS;
-    const steps = known.map((row, place) => `${isJoined(place) ? "L" : "M"}${x(row.time)} ${y(row[field])}h0`);
-    return shape("path", { d: steps.join(""), class: className });
+  const paths = series.map(([, field, style]) => {
+    const known = rows.filter((row) => typeof row[field] === "number");
+    const isJoined = (/** @type {number} */ place) => place > 0 && known[place].time - known[place - 1].time <= GAP_MS;
+    return styled(shape("path", { d: known.map((row, place) => `${isJoined(place) ? "L" : "M"}${x(row.time)} ${y(row[field])}h0`).join("") }), style);
   });
+  const shaded = incomplete && incomplete.until > first ? [incomplete] : [];
+  const shades = shaded.map(({ until }) => shape("rect", { x: left, y: top, width: x(Math.min(until, last)) - left, height: bottom - top }));
   const [legend, marker] = [element("div", { className: "legend" }), shape("line", { y1: top, y2: bottom, class: "marker" })];
-  const showValues = (row) => {
-    const values = series.map(([title, field, className]) => element("span", { className }, `● ${title}: ${row[field] === null ? "–" : format(row[field])}`));
+  const showValues = (/** @type {Row} */ row) => {
+    const values = series.map(([title, field, style]) =>
+      element("span", {}, styled(element("span", {}, "● "), style), `${title}: ${typeof row[field] === "number" ? format(row[field]) : "–"}`));
     legend.replaceChildren(...values, element("span", { className: "age" }, `at ${new Date(row.time).toLocaleTimeString()}`));
-    for (const end of ["x1", "x2"]) marker.setAttribute(end, x(row.time));
+    for (const end of ["x1", "x2"]) marker.setAttribute(end, String(x(row.time)));
   };
   const box = { viewBox: `0 0 ${width} ${height}`, class: "chart", role: "img", "aria-label": "A chart over time" };
-  const chart = shape("svg", box, ...grid, ...times, ...paths, marker);
+  const chart = shape("svg", box, ...shades, ...grid, ...times, ...paths, marker);
   chart.onpointermove = ({ clientX }) => {
     const bounds = chart.getBoundingClientRect();
-    const distance = (row) => Math.abs(x(row.time) - ((clientX - bounds.left) * width) / bounds.width);
+    const distance = (/** @type {Row} */ row) => Math.abs(x(row.time) - ((clientX - bounds.left) * width) / bounds.width);
     showValues(rows.reduce((nearest, row) => (distance(row) < distance(nearest) ? row : nearest)));
   };
-  chart.onpointerleave = () => showValues(rows.at(-1));
-  showValues(rows.at(-1));
-  return element("div", {}, legend, chart);
+  chart.onpointerleave = () => showValues(latest);
+  showValues(latest);
+  return element("div", {}, chart, legend, ...shaded.map(({ reason }) => note(reason)));
 }

@@ -12,27 +12,51 @@ use axum::routing::get;
 use super::refused;
 use crate::server::platform::refused::Refused;
 
-const SCRIPT: &str = "text/javascript; charset=utf-8";
-const FILES: [(&str, &str, &str); 12] = [
+/// The path, the type and the text of a script.
+macro_rules! script {
+    ($name:literal) => {
+        (concat!("/page/", $name), "text/javascript; charset=utf-8", include_str!($name))
+    };
+}
+
+const FILES: &[(&str, &str, &str)] = &[
     ("/", "text/html; charset=utf-8", include_str!("index.html")),
     ("/page/style.css", "text/css; charset=utf-8", include_str!("style.css")),
-    ("/page/main.js", SCRIPT, include_str!("main.js")),
-    ("/page/api.js", SCRIPT, include_str!("api.js")),
-    ("/page/parts.js", SCRIPT, include_str!("parts.js")),
-    ("/page/charts.js", SCRIPT, include_str!("charts.js")),
-    ("/page/views.js", SCRIPT, include_str!("views.js")),
-    ("/page/banner.js", SCRIPT, include_str!("banner.js")),
-    ("/page/details.js", SCRIPT, include_str!("details.js")),
-    ("/page/events.js", SCRIPT, include_str!("events.js")),
-    ("/page/panel.js", SCRIPT, include_str!("panel.js")),
-    ("/page/console.js", SCRIPT, include_str!("console.js")),
+    script!("api.js"),
+    script!("banner.js"),
+    script!("charts.js"),
+    script!("history.js"),
+    script!("main.js"),
+    script!("panel.js"),
+    script!("parts.js"),
+    script!("table.js"),
+    script!("console/console.js"),
+    script!("console/editor.js"),
+    script!("console/examples.js"),
+    script!("console/history.js"),
+    script!("console/result.js"),
+    script!("console/rows.js"),
+    script!("console/schema.js"),
+    script!("console/script.js"),
+    script!("views/clients.js"),
+    script!("views/copies.js"),
+    script!("views/events.js"),
+    script!("views/maintenance.js"),
+    script!("views/node.js"),
+    script!("views/overview.js"),
+    script!("views/requests.js"),
+    script!("views/resources.js"),
+    script!("views/settings.js"),
+    script!("views/streams.js"),
+    script!("views/table.js"),
+    script!("views/tables.js"),
 ];
 /// The page may load and contact only its own origin, no text can become markup, and no other page may frame it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
 pub(super) fn routes() -> Router {
-    FILES.into_iter().fold(Router::new(), |router, (path, content_type, body)| {
+    FILES.iter().fold(Router::new(), |router, &(path, content_type, body)| {
         let headers = [
             (header::CONTENT_TYPE, content_type),
             (header::CONTENT_SECURITY_POLICY, POLICY),

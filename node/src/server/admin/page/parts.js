@@ -1,13 +1,11 @@
-// Elements, tables and number formats. Text always goes into text nodes, so no value can become markup.
-
-/** A table shows at most this many rows. */
-const ROWS_MAX = 500;
+// Elements and number formats. Text always goes into text nodes, so no value can become markup.
 
 /**
- * @param {string} tag
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
  * @param {Record<string, any>} [properties]
  * @param {...(Node|string)} children
- * @returns {HTMLElement}
+ * @returns {HTMLElementTagNameMap[Tag]}
  */
 export function element(tag, properties = {}, ...children) {
   const made = Object.assign(document.createElement(tag), properties);
@@ -15,8 +13,14 @@ export function element(tag, properties = {}, ...children) {
   return made;
 }
 
+/** @type {(text: string) => HTMLElement} */
+export const note = (text) => element("p", { className: "note" }, text);
+/** @type {(error: unknown) => HTMLElement} */
+export const problem = (error) => element("p", { className: "problem" }, error instanceof Error ? error.message : String(error));
+
 /** @type {(units: [number, string][]) => (value: number) => string} */
 const inUnits = (units) => (value) => {
+  if (value === 0) return "0";
   const [size, unit] = units.findLast(([size]) => value >= size) ?? units[0];
   return `${(value / size).toFixed(size === 1 || value / size >= 100 ? 0 : 1)} ${unit}`;
 };
@@ -31,8 +35,8 @@ export const percent = (share) => `${(100 * share).toFixed(1)}%`;
 
 /** @type {(seconds: number) => string} */
 export const inSeconds = (seconds) => duration(seconds * 1e6);
-/** The unit of the exact value that a cell shows under the pointer. */
-const EXACT_UNITS = new Map([[bytes, " bytes"], [duration, " µs"], [inSeconds, " s"]]);
+/** @type {(number: number, noun: string) => string} */
+export const counted = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 
 /** @type {(time: number) => string} */
 function ago(time) {
@@ -53,78 +57,16 @@ export function updateAges() {
   for (const time of document.querySelectorAll("time")) time.textContent = ago(Date.parse(time.dateTime));
 }
 
-/**
- * A column's title; a field's name or a function of the row; and a format for numbers, or "code".
- * @typedef {[Node|string, string|((row: any) => any), (((value: number) => Node|string)|"code")?]} Column
- */
-
 /** @type {(hostId: string, ...content: (Node|string)[]) => HTMLElement} */
 export const nodeLink = (hostId, ...content) => element("a", { href: `#node/${hostId}` }, ...content);
+/** A link to the node that has reported a row. @type {(row: import("./api.js").Row) => HTMLElement} */
+export const reporterLink = (row) => nodeLink(row.hostId, row.node);
 
 /** Names of keyspaces and tables have only letters, digits and underscores. @type {(row: any) => HTMLElement} */
 export function tableLink(row) {
   const [keyspace, name] = [row.keyspace_name ?? row.keyspace, row.table_name ?? row.table];
-  return element("a", { href: `#table/${keyspace}/${name}` }, `${keyspace}.${name}`);
+  return element("a", { href: `#table/${keyspace}/${name}` }, `${keyspace}.`, element("wbr"), name);
 }
 
 /** Names with their values. @type {(pairs: [string, Node|string|null|undefined][]) => HTMLElement} */
 export const facts = (pairs) => element("dl", {}, ...pairs.flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value ?? "–")]));
-
-/** @type {WeakMap<Element, (place: number, isDescending: boolean) => void>} Sorts a table by one column. */
-const sorters = new WeakMap();
-
-/** @type {(a: any, b: any) => number} */
-function compare(a, b) {
-  const [one, other] = [a, b].map((value) => value.textContent ?? value);
-  const difference = one === "" || other === "" ? NaN : one - other;
-  return difference || String(one).localeCompare(other, "en", { numeric: true });
-}
-
-/**
- * Lets the reader sort the table in a container by clicking a column's title.
- * @param {HTMLElement} container
- * @returns {() => void} Applies the chosen order to new content of the container.
- */
-export function sortTables(container) {
-  let order = null;
-  const apply = () => order && sorters.get(container.querySelector("table"))?.(order.place, order.isDescending);
-  container.addEventListener("click", ({ target }) => {
-    const title = target.closest("th");
-    if (!title) return;
-    const place = title.cellIndex;
-    order = { place, isDescending: order?.place === place ? !order.isDescending : title.classList.contains("number") };
-    apply();
-  });
-  return apply;
-}
-
-/**
- * @param {Column[]} columns
- * @param {any[]} rows
- * @param {string} whenEmpty
- * @returns {HTMLElement}
- */
-export function table(columns, rows, whenEmpty) {
-  if (!rows.length) return element("p", { className: "note" }, whenEmpty);
-  const className = (format) => (typeof format === "function" ? "number" : (format ?? ""));
-  const valueOf = (row, [, field]) => (typeof field === "function" ? field(row) : row[field]) ?? null;
-  const cell = (row, column) => {
-    const [value, format] = [valueOf(row, column), column[2]];
-    if (value === null || typeof format !== "function") return element("td", { className: className(format) }, value ?? "–");
-    const exact = format === age ? "" : `${value.toLocaleString("en")}${EXACT_UNITS.get(format) ?? ""}`;
-    return element("td", { className: "number", title: format === percent ? "" : exact }, format(value));
-  };
-  const titles = columns.map(([title, , format]) => element("th", { className: className(format) }, element("button", {}, title)));
-  const line = (row) => element("tr", { className: row.isStale ? "stale" : "" }, ...columns.map((column) => cell(row, column)));
-  const body = element("tbody", {}, ...rows.slice(0, ROWS_MAX).map(line));
-  const whole = element("table", {}, element("thead", {}, element("tr", {}, ...titles)), body);
-  sorters.set(whole, (place, isDescending) => {
-    const keyed = rows.map((row) => [valueOf(row, columns[place]), row]);
-    // Missing values come last in both directions.
-    keyed.sort(([a], [b]) => (a === null || b === null ? (a === null) - (b === null) : compare(a, b) * (isDescending ? -1 : 1)));
-    body.replaceChildren(...keyed.slice(0, ROWS_MAX).map(([, row]) => line(row)));
-    titles.forEach((title, index) => (title.ariaSort = index === place ? (isDescending ? "descending" : "ascending") : null));
-  });
-  const more = rows.length > ROWS_MAX ? [element("p", { className: "note" }, `The first ${ROWS_MAX} of ${rows.length} rows.`)] : [];
-  return element("div", { className: "scroll" }, whole, ...more);
-}

@@ -9,3 +9,4 @@ mod moved_modules;
 pub mod supervision;
 pub mod threads;
 pub mod time_slices;
+pub(crate) mod usage;

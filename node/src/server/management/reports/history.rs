@@ -11,7 +11,7 @@ use starling_ring::ConsistencyLevel;
 use crate::server::machine::process::clock;
 
 /// One hour of samples. The oldest is dropped for a new one.
-const SAMPLES_MAX: usize = 720;
+pub(super) const SAMPLES_MAX: usize = 720;
 const READS: [OperationKind; 2] = [OperationKind::Read, OperationKind::Scan];
 const WRITES: [OperationKind; 2] = [OperationKind::Write, OperationKind::Batch];
 

@@ -10,6 +10,7 @@ mod materialized_views;
 pub(super) mod parts;
 mod queues;
 mod requests;
+mod resources;
 mod roles;
 mod storage;
 mod streams;
@@ -41,6 +42,7 @@ pub struct Reports {
     pub(crate) native: Arc<NativeServer>,
     pub(crate) survey: Survey,
     pub(crate) health: Health,
+    pub(crate) resources: resources::Resources,
     history: History,
     roles: roles::RoleRates,
 }
@@ -54,6 +56,7 @@ impl Reports {
             native,
             survey: Survey::default(),
             health: Health::default(),
+            resources: resources::Resources::new(),
             history: History::default(),
             roles: roles::RoleRates::new(),
         });
@@ -104,13 +107,14 @@ impl Reports {
         Box::new(move || reports.survey.tick(&reports.node, &reports.world.store))
     }
 
-    /// The job that samples the rates of requests, and looks for problems.
+    /// The job that samples the rates of requests and the use of resources, and looks for problems.
     pub(super) fn sampling_job(self: &Arc<Self>) -> Box<dyn Job> {
         let (sampling, mut logged) = (self.clone(), Vec::new());
         Box::new(move || {
             sampling.history.sample(sampling.node.metrics());
             sampling.health.check(&sampling);
             health::log_surroundings(&sampling, &mut logged);
+            sampling.resources.sample(&sampling);
             sampling.native.clients.sample_rates();
             sampling.roles.sample(&sampling.node);
             sampling

@@ -17,6 +17,7 @@ use starling_storage::store::{Store, StoreError};
 use starling_storage::walk::TableWalk;
 
 use super::estimates::share_up_to;
+use crate::server::machine::disk::calls;
 use crate::server::machine::process::clock;
 
 /// The limits of one step.
@@ -28,6 +29,11 @@ const INTERVAL_MIN: Duration = Duration::from_secs(60);
 const PLAN_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a refresh reads at full speed.
 const REFRESH_TIME: Duration = Duration::from_secs(2);
+/// Tables up to this size are measured again whenever the web page shows them.
+const SMALL_BYTES: u64 = 16 << 20;
+/// That stops after this time, and then rests for so many times as long as it has taken.
+const SMALL_TIME: Duration = Duration::from_millis(250);
+const SMALL_REST_FACTOR: u32 = 15;
 /// Number of the largest partitions that are kept for each table. Only these can cause a warning.
 const LARGEST_KEPT: usize = 10;
 
@@ -120,6 +126,8 @@ struct Schedule {
     allowances: BTreeMap<TableRef, Allowance>,
     planned: Option<Instant>,
     files_measured: Option<Instant>,
+    /// When the small tables may be refreshed again.
+    small_due: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -142,7 +150,7 @@ impl Survey {
             self.plan(&mut schedule, &cluster, store);
             self.publish_large_partitions(node);
         }
-        match self.step(&mut schedule, &cluster, store) {
+        match self.step(&mut schedule, &cluster, store, None) {
             Some(bytes) => Step::Worked { bytes, is_urgent: false },
             None => Step::Idle(PLAN_INTERVAL),
         }
@@ -157,8 +165,34 @@ impl Survey {
         (schedule.due, schedule.files_measured) = Default::default();
         self.plan(&mut schedule, &cluster, store);
         schedule.allowances.values_mut().for_each(|allowance| *allowance = Allowance::UNLIMITED);
-        while Instant::now() < deadline && self.step(&mut schedule, &cluster, store).is_some() {}
+        while Instant::now() < deadline && self.step(&mut schedule, &cluster, store, None).is_some() {}
         self.publish_large_partitions(node);
+    }
+
+    /// Measures the small tables now, those with the oldest measurement first. Otherwise each node would measure at another moment,
+    /// and replicas with the same rows would seem to differ.
+    pub fn refresh_small(&self, node: &Node, store: &Store) {
+        let Some(cluster) = node.cluster_state().filter(|_| calls::hanging().is_none()) else { return };
+        let Some(mut schedule) = self.schedule.try_lock_for(SMALL_TIME) else { return };
+        let began = Instant::now();
+        if schedule.small_due.is_some_and(|due| began < due) {
+            return;
+        }
+        self.plan(&mut schedule, &cluster, store);
+        let is_small = |found: &Measurement| found.total.bytes.max(found.disk_bytes) <= SMALL_BYTES;
+        let mut small = Vec::from_iter(
+            self.results.lock().iter().filter(|(_, found)| is_small(found)).map(|(table, found)| (found.at_ms, *table)),
+        );
+        small.sort();
+        let has_time = || began.elapsed() < SMALL_TIME;
+        for (_, table) in small.into_iter().take_while(|_| has_time()) {
+            if schedule.passes.iter().all(|pass| pass.table != table) {
+                schedule.passes.push_back(Pass::new(table));
+            }
+            schedule.allowances.entry(table).and_modify(|allowance| allowance.0 = allowance.0.max(Allowance::FIRST.0));
+            while has_time() && self.step(&mut schedule, &cluster, store, Some(table)).is_some() {}
+        }
+        schedule.small_due = Some(Instant::now() + began.elapsed().min(SMALL_TIME) * SMALL_REST_FACTOR);
     }
 
     /// Forgets dropped tables, begins the passes that are due, and updates the sizes of the files.
@@ -173,15 +207,7 @@ impl Survey {
         let are_files_due = schedule.files_measured.is_none_or(|measured| measured.elapsed() >= INTERVAL_MIN);
         for table in cluster.tables_and_views().map(|table| table.table) {
             if schedule.due.get(&table).is_none_or(|due| *due <= now) && !running.contains(&table) {
-                let (total, largest) = Default::default();
-                schedule.passes.push_back(Pass {
-                    table,
-                    began: now,
-                    walk: TableWalk::whole(None),
-                    total,
-                    largest,
-                    open: None,
-                });
+                schedule.passes.push_back(Pass::new(table));
             }
             if are_files_due || !schedule.allowances.contains_key(&table) {
                 let disk_bytes = store.reclaimer().table_file_bytes(table);
@@ -198,10 +224,18 @@ impl Survey {
         schedule.files_measured = if are_files_due { Some(now) } else { schedule.files_measured };
     }
 
-    /// Continues the pass whose turn it is. Returns the bytes read; `None` if no pass may go on.
-    fn step(&self, schedule: &mut Schedule, cluster: &ClusterState, store: &Store) -> Option<u64> {
+    /// Continues the pass whose turn it is, or that of the `only` table. Returns the bytes read; `None` if no pass may go on.
+    fn step(
+        &self,
+        schedule: &mut Schedule,
+        cluster: &ClusterState,
+        store: &Store,
+        only: Option<TableRef>,
+    ) -> Option<u64> {
         let may_read = |pass: &Pass| schedule.allowances.get(&pass.table).is_some_and(|allowance| allowance.0 > 0);
-        let mut pass = schedule.passes.remove(schedule.passes.iter().position(may_read)?)?;
+        let place =
+            schedule.passes.iter().position(|pass| only.is_none_or(|only| only == pass.table) && may_read(pass))?;
+        let mut pass = schedule.passes.remove(place)?;
         let Some(table) = cluster.table(pass.table.id) else { return Some(0) };
         let stepped = pass.step(table, store, clock::wall_us() / 1_000_000);
         match &stepped {
@@ -259,6 +293,11 @@ impl Survey {
 }
 
 impl Pass {
+    fn new(table: TableRef) -> Pass {
+        let (total, largest) = Default::default();
+        Pass { table, began: Instant::now(), walk: TableWalk::whole(None), total, largest, open: None }
+    }
+
     /// Reads the next rows, and returns their size.
     fn step(&mut self, table: &Table, store: &Store, now_s: i64) -> Result<u64, StoreError> {
         let target = ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX };

@@ -102,7 +102,8 @@ impl Health {
         // These come first, because they are the causes of other problems.
         let mut problems = surroundings::problems(reports);
         problems.extend(found.into_iter().flatten());
-        timeline.record(&problems, clock::wall_us() / 1_000);
+        let lasting = timeline.with_lasting_wait(&problems, !reports.node.awaited().is_empty());
+        timeline.record(&lasting, clock::wall_us() / 1_000);
         problems
     }
 
@@ -113,6 +114,13 @@ impl Health {
 }
 
 impl Timeline {
+    /// The wait for a silent node is no longer reported once that node is marked as down. But it ends only when no node is awaited.
+    fn with_lasting_wait(&self, present: &[Problem], is_waiting: bool) -> Vec<Problem> {
+        let is_wait = |problem: &&Problem| problem.summary.ends_with(own::WAITS_FOR_NODE);
+        let is_hidden = is_waiting && !present.iter().any(|problem| is_wait(&problem));
+        present.iter().chain(self.problems.iter().find(is_wait).filter(|_| is_hidden)).cloned().collect()
+    }
+
     fn record(&mut self, present: &[Problem], at: i64) {
         let before = std::mem::replace(&mut self.problems, present.to_vec());
         for (these, those, has_ended) in [(&before[..], present, true), (present, &before[..], false)] {
@@ -130,6 +138,18 @@ mod tests {
     fn problem(summary: &str, detail: &str) -> Problem {
         let (summary, detail) = (summary.to_owned(), detail.to_owned());
         Problem { summary, detail, severity: Severity::Warning, is_own: true, host_id: None }
+    }
+
+    #[test]
+    fn the_wait_for_a_silent_node_does_not_end_when_that_node_is_marked_down() {
+        let (mut timeline, waits) = (Timeline::default(), format!("Node a {}", own::WAITS_FOR_NODE));
+        for (at, summaries) in [(1, vec![waits.as_str()]), (2, vec!["down"]), (3, vec!["down"]), (4, vec![])] {
+            let present = Vec::from_iter(summaries.iter().map(|summary| problem(summary, "")));
+            let lasting = timeline.with_lasting_wait(&present, !present.is_empty());
+            timeline.record(&lasting, at);
+        }
+        let of_wait = timeline.events.iter().filter(|event| event.problem.summary == waits);
+        assert_eq!(Vec::from_iter(of_wait.map(|event| (event.at, event.has_ended))), [(1, false), (4, true)]);
     }
 
     #[test]

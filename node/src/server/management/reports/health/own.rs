@@ -14,6 +14,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
 /// A certificate is reported this long before it expires.
 const EXPIRY_NOTICE_S: i64 = 14 * 86_400;
+pub(super) const WAITS_FOR_NODE: &str = "waits for a faulty node";
 
 /// A counter of failures, and the time when it last rose.
 #[derive(Default)]
@@ -84,11 +85,7 @@ pub(super) fn problems(reports: &Reports, counters: &mut Counters) -> Vec<Proble
     let lasting: Vec<String> =
         node.awaited().into_iter().filter(|node| node.is_hidden).map(|node| node.description).collect();
     if !lasting.is_empty() {
-        add(
-            Warning,
-            "waits for a faulty node",
-            format!("Repair, purging and the builds of views wait: {}.", lasting.join(", ")),
-        );
+        add(Warning, WAITS_FOR_NODE, format!("Repair, purging and the builds of views wait: {}.", lasting.join(", ")));
     }
     if counters.requests.has_risen(failed_requests(reports), MINUTE) {
         add(

@@ -1,11 +1,15 @@
 // The list of events: changes of schema and membership, starts of nodes, and the beginning and end of each problem.
 
-import { ask, askAll, rowsOf } from "./api.js";
-import { age, element, table } from "./parts.js";
+import { ask, askAll, rowsOf } from "../api.js";
+import { age, element } from "../parts.js";
+import { table } from "../table.js";
+
+/** @typedef {import("../table.js").Column} Column */
+/** @typedef {import("../api.js").Row} Row */
 
 const EVENTS_MAX = 200;
 
-/** The entries of the epoch log, with addresses in the place of host ids. Single steps of streaming are left out. @type {(log: any) => any[]} */
+/** The entries of the epoch log, with addresses in the place of host ids. Single steps of streaming are left out. @type {(log: {entries: Row[], nodes: Row[]}) => Row[]} */
 function changesOf({ entries, nodes }) {
   return entries.filter(({ kind }) => !kind.startsWith("ranges-")).map(({ proposed_at_ms: at, kind, summary }) => {
     const node = nodes.find(({ host_id: hostId }) => summary.includes(hostId));
@@ -14,7 +18,7 @@ function changesOf({ entries, nodes }) {
   });
 }
 
-/** @type {import("./panel.js").Panel} */
+/** @type {import("../panel.js").Panel} */
 export const events = {
   title: "Events",
   note: "Nodes look for problems every five seconds, and forget them when they restart.",
@@ -31,7 +35,9 @@ export const events = {
     const starts = infos.filter((node) => node.answer).map(({ hostId, address, answer, at }) => (
       { at: at - answer.uptime_seconds * 1000, hostId, kind: "start", text: `Node ${address} started, with version ${answer.version}` }));
     const changes = changesOf(log);
+    /** @type {Row[]} */
     const rows = [...starts, ...changes, ...problems].filter((row) => !hostId || row.hostId === hostId);
+    /** @type {Column[]} */
     const columns = [["When", "at", age], ["Kind", "kind"], ["Event", "text", "text"]];
     return [table(columns, rows.reverse().sort((a, b) => b.at - a.at).slice(0, EVENTS_MAX), "Nothing has happened yet."), nodes];
   },

@@ -1,0 +1,62 @@
+//! Lets the console's editor use the parser: to find the statements of a script, and to complete a word.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::Response;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use starling_cql_advice::complete::Context;
+use starling_cql_lite::parser::split_statements;
+
+use super::names::{kind_in, names_in};
+use crate::server::admin::answer;
+use crate::server::admin::reports::member_cluster_state;
+use crate::server::management::reports::Reports;
+
+/// The most completions in one answer.
+const WORDS_MAX: usize = 100;
+
+#[derive(Deserialize)]
+pub(super) struct Script {
+    script: String,
+}
+
+/// The text on both sides of the cursor, and the keyspace in use.
+#[derive(Deserialize)]
+pub(super) struct Typing {
+    before: String,
+    #[serde(default)]
+    after: String,
+    keyspace: Option<String>,
+}
+
+/// The statements of a script, each with the number of its first line. The last statement needs no semicolon.
+pub(super) async fn split(Json(Script { script }): Json<Script>) -> Response {
+    let build = move || {
+        let (found, mut line, mut counted) = (split_statements(&script), 1, 0);
+        let mut statements = Vec::new();
+        for statement in found.statements.iter().chain(&found.rest) {
+            line += script[counted..statement.offset].matches('\n').count();
+            counted = statement.offset;
+            statements.push(json!({ "text": statement.text, "line": line }));
+        }
+        Ok(json!({ "statements": statements }))
+    };
+    answer(tokio::task::spawn_blocking(build).await)
+}
+
+/// The letters before the cursor, and the words that can replace them.
+pub(super) async fn complete(State(reports): State<Arc<Reports>>, Json(typing): Json<Typing>) -> Response {
+    let build = move || {
+        let (cluster, Typing { before, after, keyspace }) = (member_cluster_state(&reports)?, typing);
+        let (text, names) = (format!("{before}{after}"), names_in(cluster.schema()));
+        let kind = |keyspace: &str, name: &str| kind_in(cluster.schema(), keyspace, name);
+        let context = Context::new(&text, before.len(), &names, &kind, keyspace.as_deref());
+        let (start, words) = context.complete(Context::for_statement);
+        let words: Value = words.into_iter().take(WORDS_MAX).collect();
+        Ok(json!({ "typed": &before[start..], "words": words }))
+    };
+    answer(tokio::task::spawn_blocking(build).await)
+}
