@@ -14,7 +14,7 @@ const KEYS = "Ctrl+Enter runs. Tab completes. Ctrl+Space lists what can follow."
 
 /** A menu whose first entry is its title. @type {(title: string, choose: (index: number) => void) => [HTMLElement, (entries: string[]) => void]} */
 function makeMenu(title, choose) {
-  const menu = element("select", { ariaLabel: title });
+  const menu = element("select", { className: "menu", ariaLabel: title });
   menu.onchange = () => {
     if (menu.selectedIndex > 0) choose(menu.selectedIndex - 1);
     menu.selectedIndex = 0;

@@ -33,6 +33,8 @@ class Completions {
   takesEnter = false;
   /** Counts the changes of the text, so that a late answer is ignored. */
   version = 0;
+  /** Whether the reader has typed a letter whose completions have not arrived yet. */
+  isPending = false;
 
   /** @param {HTMLTextAreaElement} input @param {() => string|null} keyspace */
   constructor(input, keyspace) {
@@ -44,6 +46,7 @@ class Completions {
 
   close() {
     this.version += 1;
+    this.isPending = false;
     this.menu.hidden = true;
     this.input.removeAttribute("aria-activedescendant");
   }
@@ -55,12 +58,15 @@ class Completions {
     // If the node does not answer, the banner says so.
     /** @type {{typed: string, words: string[]}} */
     const { typed, words } = await ask("console/complete", request).catch(() => ({ typed: "", words: [] }));
-    if (version !== this.version || cursor !== this.input.selectionStart || words.every((word) => word.trim() === typed)) return;
+    if (version !== this.version) return;
+    this.isPending = false;
+    if (cursor !== this.input.selectionStart || words.every((word) => word.trim() === typed)) return;
     Object.assign(this, { start: cursor - typed.length, takesEnter: isAskedFor });
     this.menu.replaceChildren(...words.map((word, index) => element("li", { id: `completion-${index}`, role: "option", onclick: () => this.accept(index) }, word)));
     this.menu.hidden = false;
     place(this.menu, this.input, this.start);
     this.choose(0);
+    if (isAskedFor && words.length === 1) this.accept(0);
   }
 
   /** @param {number} index */
@@ -82,8 +88,10 @@ class Completions {
 
   /** @param {KeyboardEvent} event @returns {boolean} Whether the key was meant for the menu. */
   takeKey({ key, ctrlKey, shiftKey }) {
-    if (key === " " && ctrlKey) this.open(true);
-    else if (this.menu.hidden) return false;
+    if ((key === " " && ctrlKey) || (key === "Tab" && !shiftKey && this.isPending)) {
+      this.close();
+      this.open(true);
+    } else if (this.menu.hidden) return false;
     else if (key === "ArrowDown" || key === "ArrowUp") {
       this.takesEnter = true;
       this.choose(this.chosen + (key === "ArrowDown" ? 1 : -1));
@@ -98,7 +106,8 @@ class Completions {
   onInput() {
     this.close();
     const [version, last] = [this.version, this.input.value[this.input.selectionStart - 1] ?? ""];
-    if (/[\w."]/.test(last)) setTimeout(() => version === this.version && this.open(false), PAUSE_MS);
+    this.isPending = /[\w."]/.test(last);
+    if (this.isPending) setTimeout(() => version === this.version && this.open(false), PAUSE_MS);
   }
 }
 
