@@ -143,6 +143,9 @@ impl SessionBuilder {
 
     /// Connects by QUIC instead of TCP, so that a lost packet does not hold up other requests. It needs [`SessionBuilder::tls`],
     /// and Starling nodes with `native_transport_quic: true`. The driver does not fall back to TCP.
+    ///
+    /// Messages of more than 64 KiB share one ordered stream, and a packet that is lost there delays the connection's other requests
+    /// too. UDP does not report that a node was killed, so only the [heartbeat](SessionBuilder::heartbeat) detects that.
     #[cfg(feature = "quic")]
     pub fn quic(mut self) -> Self {
         self.tuning.uses_quic = true;

@@ -1,13 +1,15 @@
 //! The session's methods for running statements: text, prepared statements and batches.
 
 use std::sync::{Arc, PoisonError};
+use std::time::Instant;
 
-use starling_cql_lite::protocol::client::{Response, ResponseFrame};
+use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::request::{self, BatchQuery, BatchStatement, QueryParameters};
 use starling_cql_lite::protocol::{ColumnSpec as Column, CqlError, Request};
 use starling_cql_lite::value::Value;
 use tracing::{Instrument, Span};
 
+use crate::connection::Reply;
 use crate::control::read_cluster;
 use crate::deduplicated::is_deduplicated;
 use crate::host::Host;
@@ -152,12 +154,13 @@ impl Session {
             let request = Request::Execute { id: &prepared.id, result_metadata_id, parameters };
             let partition = prepared.route(&bound);
             let to = Destination { first: first.as_ref(), partition, keyspace: keyspace.as_deref() };
+            let sent_at = Instant::now();
             let (node, frame) = sender.send(&request, to).await?;
             if !is_unprepared(&frame) {
                 note_new_columns(statement, &prepared, &frame);
                 return self.finish(&node, frame, Some(&prepared.columns)).await;
             }
-            prepared = Box::pin(prepare_again(sender, &node.host, statement)).await?;
+            prepared = Box::pin(prepare_again(sender, &node.host, statement, sent_at)).await?;
             first = Some(node.host);
         }
         let bound = prepared.bind(values)?;
@@ -232,6 +235,7 @@ impl Session {
                 now_s: None,
             });
             let partition = bound.iter().find_map(|(preparation, values)| preparation.as_ref()?.route(values));
+            let sent_at = Instant::now();
             let (node, frame) =
                 sender.send(&request, Destination { first: first.as_ref(), partition, keyspace }).await?;
             if as_text || !is_unprepared(&frame) {
@@ -239,7 +243,7 @@ impl Session {
             }
             for item in &batch.items {
                 if let BatchItem::Prepared(statement, _) = item {
-                    prepare_again(sender, &node.host, statement).await?;
+                    Box::pin(prepare_again(sender, &node.host, statement, sent_at)).await?;
                 }
             }
             first = Some(node.host);
@@ -252,7 +256,7 @@ impl Session {
     async fn finish(
         &self,
         node: &NodeConnection,
-        frame: ResponseFrame,
+        frame: Reply,
         known: Option<&Arc<[Column]>>,
     ) -> Result<QueryResult, DriverError> {
         let result = match frame.response {
@@ -271,7 +275,7 @@ impl Session {
             }
             _ => return Err(DriverError::Protocol("a statement was answered by something else".to_owned())),
         };
-        Ok(QueryResult { warnings: frame.warnings, trace_id: frame.tracing_id, ..result })
+        Ok(QueryResult { warnings: frame.warnings, trace_id: frame.tracing_id, is_applied: frame.is_applied, ..result })
     }
 
     async fn follow_schema_change(&self, node: &NodeConnection) {
@@ -298,7 +302,7 @@ fn span(operation: &str, text: Option<&str>, settings: &Settings) -> Span {
 }
 
 /// Updates the columns of a statement if the server says that they have changed, as after ALTER TABLE.
-fn note_new_columns(statement: &PreparedStatement, used: &Preparation, frame: &ResponseFrame) {
+fn note_new_columns(statement: &PreparedStatement, used: &Preparation, frame: &Reply) {
     if let Response::Rows(rows) = &frame.response
         && let (Some(id), Some(columns)) = (&rows.metadata.new_metadata_id, &rows.metadata.columns)
         // The columns of a conditional write depend on its outcome.
@@ -310,23 +314,35 @@ fn note_new_columns(statement: &PreparedStatement, used: &Preparation, frame: &R
 }
 
 /// Prepares a statement again, on the node that answered UNPREPARED and in the keyspace that it was first prepared in.
+/// If a PREPARE was answered after the refused request was sent, its answer is used instead. So the items of a batch, and
+/// concurrent requests, prepare each statement once.
 async fn prepare_again(
     sender: &mut Sender<'_>,
     host: &Arc<Host>,
     statement: &PreparedStatement,
+    sent_at: Instant,
 ) -> Result<Arc<Preparation>, DriverError> {
-    let request = Request::Prepare { query: statement.cql(), keyspace: None };
-    let to = Destination { first: Some(host), partition: None, keyspace: statement.keyspace() };
-    let (_, frame) = sender.send(&request, to).await?;
-    statement.set_preparation(Arc::new(preparation(frame)?));
+    let latest = host.preparing.latest(statement);
+    let mut latest = sender.wait_for(host.address, latest.lock()).await?;
+    let fresh = match latest.clone() {
+        Some((answered_at, fresh)) if answered_at > sent_at => fresh,
+        _ => {
+            let request = Request::Prepare { query: statement.cql(), keyspace: None };
+            let to = Destination { first: Some(host), partition: None, keyspace: statement.keyspace() };
+            let (_, frame) = sender.send(&request, to).await?;
+            // Another node's answer counts too. Otherwise the waiting requests would try a dead node one after the other.
+            latest.insert((Instant::now(), Arc::new(preparation(frame)?))).1.clone()
+        }
+    };
+    statement.set_preparation(fresh);
     Ok(statement.preparation())
 }
 
-fn is_unprepared(frame: &ResponseFrame) -> bool {
+fn is_unprepared(frame: &Reply) -> bool {
     matches!(frame.response, Response::Error(CqlError::Unprepared { .. }))
 }
 
-fn preparation(frame: ResponseFrame) -> Result<Preparation, DriverError> {
+fn preparation(frame: Reply) -> Result<Preparation, DriverError> {
     match frame.response {
         Response::Prepared(prepared) => Ok(prepared.into()),
         Response::Error(error) => Err(error.into()),

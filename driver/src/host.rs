@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use crate::builder::Tuning;
 use crate::connection::{Connection, OpenError};
 use crate::options::{ContactPoint, Credentials, SessionOptions};
+use crate::preparing::Preparing;
 use crate::tls::TlsOptions;
 
 /// Reconnection backoff: after the first failure a node is avoided for this long, and twice as long after each further
@@ -85,6 +86,7 @@ pub(crate) struct Host {
     waiting: AtomicUsize,
     /// Whether a task is opening further connections.
     is_filling: AtomicBool,
+    pub preparing: Preparing,
 }
 
 impl Host {
@@ -97,6 +99,7 @@ impl Host {
             connecting: Mutex::default(),
             waiting: AtomicUsize::new(0),
             is_filling: AtomicBool::new(false),
+            preparing: Preparing::default(),
         }
     }
 

@@ -1,4 +1,6 @@
-//! An asynchronous driver for Starling and Apache Cassandra, on tokio.
+#![doc = include_str!("../README.md")]
+//!
+//! # Where to look
 //!
 //! A [`Session`] connects to the cluster and discovers its nodes. A prepared statement goes to the least busy replica of its
 //! partition in the local datacenter. A [`NodeSession`] talks to a single node instead, for tools that ask about that node.
@@ -9,7 +11,10 @@
 //! | run a statement | [`Session::cql`] |
 //! | bind tuples, structs and named values | [`trait@Values`], [`trait@ToValue`] |
 //! | read rows as tuples and structs | [`trait@FromRow`], [`trait@FromValue`], [`RowStream`] |
+//! | leave a column unchanged | [`MaybeUnset`] |
 //! | write with `IF` | [`Conditional`] |
+//! | run a transaction | [`TransactionOutcome`] |
+//! | tell a rate limit from other overload | [`DriverError::is_rate_limited`] |
 //! | work with types that are known only at run time | [`Session::query`], [`Row`], [`Value`] |
 //! | follow the changes of a table | [`Session::changes`] |
 //! | look up tables, columns, types and indexes | [`Session::keyspace_metadata`], [`Session::table_metadata`] |
@@ -33,16 +38,16 @@
 //! limit nothing is sent again. Errors that the server answers with are returned to the caller, unless a [`RetryPolicy`] says
 //! otherwise.
 //!
-//! # Conditional writes and counters
+//! # Transactions, conditional writes and counters
 //!
-//! These are the exception. If the server supports it, the driver gives each conditional write and counter update a
-//! random [`RequestId`], also in a batch. The cluster executes a request at most once for each id, and answers a retry
+//! These are the exception. If the server supports it, the driver gives each transaction, conditional write and counter update
+//! a random [`RequestId`], also in a batch. The cluster executes a request at most once for each id, and answers a retry
 //! with the first outcome. So the driver retries through any node after timeouts, overload and lost connections, until
 //! the request's time limit ([`QueryOptions::timeout_ms()`]) has passed.
 //!
 //! | result | meaning |
 //! | --- | --- |
-//! | `Ok` | The request was executed exactly once. [`QueryResult::was_applied`] tells whether its condition held. |
+//! | `Ok` | The request was executed exactly once. [`TransactionOutcome`] or [`Conditional`] tells whether its condition held. |
 //! | [`DriverError::OutcomeUnknown`] | An attempt may have taken effect, and no retry has found out whether it did. |
 //! | `Unavailable`, `Overloaded`, `Invalid`, [`DriverError::NoHostAvailable`] | Nothing was written. |
 //!
@@ -67,12 +72,6 @@
 //!
 //! A stamp that is further ahead of a node's time than `max_clock_skew` came from a wrong clock, or was made up. The node then reads
 //! the rows of the next write to order it, and the session continues with that node's stamp.
-//!
-//! # Example
-//!
-//! ```no_run
-#![doc = include_str!("../examples/orders.rs")]
-//! ```
 
 mod agreement;
 mod builder;
@@ -89,6 +88,7 @@ mod metrics;
 mod node_session;
 mod options;
 mod pages;
+mod preparing;
 mod query_plan;
 mod request;
 mod request_id;
@@ -133,5 +133,8 @@ pub use tls::TlsOptions;
 pub use typed::Json;
 #[doc(hidden)]
 pub use typed::derived;
-pub use typed::{Cells, Conditional, FromRow, FromValue, Query, RowStream, Statement, ToValue, Values};
+pub use typed::{
+    Cells, Conditional, FromRow, FromValue, MaybeUnset, Query, RowStream, Statement, ToValue, TransactionOutcome,
+    Values,
+};
 pub use uuid::Uuid;

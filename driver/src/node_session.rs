@@ -149,7 +149,7 @@ impl NodeSession {
             Response::Void => QueryResult::default(),
             _ => return Err(DriverError::Protocol("a statement was answered by something else".to_owned())),
         };
-        Ok(QueryResult { warnings: frame.warnings, trace_id: frame.tracing_id, ..result })
+        Ok(QueryResult { warnings: frame.warnings, trace_id: frame.tracing_id, is_applied: frame.is_applied, ..result })
     }
 
     /// Opens a connection in the session's keyspace, and notes which node has answered.

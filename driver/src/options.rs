@@ -156,7 +156,15 @@ impl QueryOptions {
         self
     }
 
-    /// Continues after an earlier page, whose paging state this is.
+    /// Continues after an earlier page, whose paging state this is. Any session can continue, with the same statement and values.
+    /// Only a missing paging state marks the end: a page can be short or empty although more rows follow.
+    ///
+    /// **A paging state reveals the primary key of the page's last row.** Starling refuses a state that is damaged, or that belongs to
+    /// another table or partition. With Cassandra, sign the state before you hand it out.
+    ///
+    /// ```no_run
+    #[doc = include_str!("../examples/documented/saved_page.rs")]
+    /// ```
     #[must_use]
     pub fn paging_state(mut self, state: Bytes) -> Self {
         self.paging_state = Some(state);

@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use starling_cql_lite::protocol::client::{Response, ResponseFrame};
+use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::{CqlError, Request};
 use starling_ring::Token;
 use tokio::time::{Instant, timeout_at};
 
 use crate::builder::Speculation;
-use crate::connection::{Connection, Failure, OpenError};
+use crate::connection::{Connection, Failure, OpenError, Reply};
 use crate::error::{leaves_outcome_unknown, reasons};
 use crate::host::Host;
 use crate::query_plan::{ClusterState, Plan};
@@ -75,7 +75,7 @@ pub(crate) struct NodeConnection {
 
 /// How sending a message to one node has ended.
 enum Attempt {
-    Answered(NodeConnection, ResponseFrame),
+    Answered(NodeConnection, Reply),
     /// The node has not executed the message, for this reason.
     NotRun(String),
     /// The connection broke after the message was sent.
@@ -133,6 +133,11 @@ impl<'a> Sender<'a> {
         })
     }
 
+    /// Waits for another request's work on a node, but only until this request's time is up.
+    pub async fn wait_for<T>(&self, host: SocketAddr, work: impl Future<Output = T>) -> Result<T, DriverError> {
+        timeout_at(self.deadline, work).await.map_err(|_| DriverError::Timeout { host, timeout_ms: self.timeout_ms })
+    }
+
     fn has_policy(&self) -> bool {
         self.inner.connection_settings.tuning.retry_policy.is_some()
     }
@@ -142,7 +147,7 @@ impl<'a> Sender<'a> {
         &mut self,
         message: &Request<'_>,
         to: Destination<'_>,
-    ) -> Result<(NodeConnection, ResponseFrame), DriverError> {
+    ) -> Result<(NodeConnection, Reply), DriverError> {
         let mut unsupported = None;
         if let Some(retries) = &mut self.retries {
             match Box::pin(retries.send(self.inner, message, to)).await? {
@@ -159,7 +164,7 @@ impl<'a> Sender<'a> {
         &mut self,
         message: &Request<'_>,
         to: Destination<'_>,
-    ) -> Result<(NodeConnection, ResponseFrame), DriverError> {
+    ) -> Result<(NodeConnection, Reply), DriverError> {
         let mut attempts: Vec<(SocketAddr, String)> = Vec::new();
         // The latest error of a server that the policy has retried, and the number of such retries.
         let (mut retried, mut retries) = (None, 0);

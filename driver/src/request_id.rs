@@ -5,9 +5,9 @@ use starling_cql_lite::protocol::payload::{REQUEST_ID_OPTION, REQUEST_ID_VERSION
 use starling_cql_lite::value::Value;
 use uuid::Uuid;
 
-use crate::{Batch, DriverError, PreparedStatement, QueryOptions, QueryResult, Session};
+use crate::{Batch, DriverError, PreparedStatement, Query, QueryOptions, QueryResult, Session, Statement, Values};
 
-/// The id of a conditional write or counter update. For 10 minutes, the cluster answers another request with the same
+/// The id of a transaction, conditional write or counter update. For 10 minutes, the cluster answers another request with the same
 /// id for the same partition with the first outcome, and does not execute it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId(pub u128);
@@ -52,9 +52,10 @@ impl IdSource {
             IdSource::Off => Ok(None),
             IdSource::Random => Ok(is_deduplicated().then(|| AttachedId { id: RequestId::random(), is_given: false })),
             IdSource::Given(id) if is_deduplicated() => Ok(Some(AttachedId { id, is_given: true })),
-            IdSource::Given(_) => {
-                Err(CqlError::invalid("only conditional writes and counter updates can have a request id").into())
-            }
+            IdSource::Given(_) => Err(CqlError::invalid(
+                "only transactions, conditional writes and counter updates can have a request id",
+            )
+            .into()),
         }
     }
 }
@@ -74,7 +75,7 @@ impl Session {
         self.with_id_source(IdSource::Off)
     }
 
-    /// Begins a conditional write or counter update with an id of the application's choice. The application can then
+    /// Begins a transaction, conditional write or counter update with an id of the application's choice. The application can then
     /// repeat the request itself: after [`DriverError::OutcomeUnknown`], after its own restart, or from another process.
     ///
     /// Use each id for one request only, and repeat it within 10 minutes of the first attempt. An error such as
@@ -86,15 +87,20 @@ impl Session {
 
 /// A single request with a given id, from [`Session::with_request_id`].
 ///
-/// Its methods fail with [`CqlError::Invalid`] if the request is neither a conditional write nor a counter update, and
+/// Its methods fail with [`CqlError::Invalid`] if the request is no transaction, conditional write or counter update, and
 /// with [`DriverError::NoHostAvailable`] if no node supports request ids. In both cases the request is not sent.
 #[derive(Debug)]
-#[must_use = "nothing is sent before `query`, `execute` or `batch` is called"]
+#[must_use = "nothing is sent before `cql`, `query`, `execute` or `batch` is called"]
 pub struct RequestWithId {
     session: Session,
 }
 
 impl RequestWithId {
+    /// Begins a statement with typed values, as [`Session::cql`] does.
+    pub fn cql<'a, V: Values>(&'a self, statement: impl Into<Statement<'a>>, values: V) -> Query<'a, V> {
+        self.session.cql(statement, values)
+    }
+
     /// Runs a statement given as text.
     ///
     /// # Errors

@@ -99,6 +99,8 @@ pub struct QueryResult {
     pub(crate) warnings: Vec<String>,
     pub(crate) trace_id: Option<Uuid>,
     pub(crate) has_changed_schema: bool,
+    /// Whether the condition of a transaction held, if the node reports that.
+    pub(crate) is_applied: Option<bool>,
 }
 
 impl PartialEq for QueryResult {
@@ -157,6 +159,7 @@ impl QueryResult {
     }
 
     /// Whether a conditional write was applied. If it was not, the rows hold the values that the condition has found.
+    /// For a transaction, use [`TransactionOutcome`](crate::TransactionOutcome).
     ///
     /// # Errors
     /// [`DriverError::Column`] if this is not the result of a conditional write.

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use starling_cql_lite::protocol::client::{Response, ResponseFrame};
+use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::{CqlError, Request};
 use tokio::time::{Instant, timeout_at};
 
 use crate::DriverError;
-use crate::connection::{Failure, OpenError};
+use crate::connection::{Failure, OpenError, Reply};
 use crate::error::{leaves_outcome_unknown, reasons};
 use crate::host::Host;
 use crate::request::{Destination, NodeConnection, connection};
@@ -37,7 +37,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How [`Retries::send`] has ended, unless with an error.
 pub(crate) enum Sent {
     /// A node has answered with a result, or with an error that a retry would not change.
-    Answered(NodeConnection, Box<ResponseFrame>),
+    Answered(NodeConnection, Box<Reply>),
     /// This node does not support request ids. The request has not been executed, and can be sent without an id.
     Unsupported(Arc<Host>),
 }

@@ -2,9 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use starling_cql_lite::protocol::client::{Response, ResponseFrame};
+use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::payload::{STAMP_OPTION, STAMP_VERSION};
 use starling_cql_lite::protocol::{CqlError, Request};
+
+use crate::connection::Reply;
 
 /// The lowest `max_clock_skew`, in microseconds.
 const SKEW_US_MIN: u64 = 100_000;
@@ -25,7 +27,7 @@ impl HighestStamp {
 
     /// Raises the stamp to that of an answer. Ignores refusals (IS_BOOTSTRAPPING): the clock of a node that refuses may
     /// be far ahead.
-    pub fn follow(&self, answer: &ResponseFrame) {
+    pub fn follow(&self, answer: &Reply) {
         if let Some(stamp) = answer.stamp
             && !matches!(answer.response, Response::Error(CqlError::IsBootstrapping(_)))
         {
@@ -35,7 +37,7 @@ impl HighestStamp {
 
     /// Gives up the stamp that was `sent` with a write, if the node has not adopted it. That stamp is from the future, and would hide
     /// all later stamps.
-    pub fn forget_if_rejected(&self, sent: u64, answer: &ResponseFrame) {
+    pub fn forget_if_rejected(&self, sent: u64, answer: &Reply) {
         let is_rejected = |stamp: &u64| sent.saturating_sub(*stamp) >= SKEW_US_MIN;
         if let Some(stamp) = answer.stamp.filter(is_rejected)
             && matches!(answer.response, Response::Void)
@@ -59,8 +61,8 @@ pub(crate) fn is_stamped(request: &Request<'_>) -> bool {
 mod tests {
     use super::*;
 
-    fn answer(stamp: Option<u64>, response: Response) -> ResponseFrame {
-        ResponseFrame { tracing_id: None, warnings: Vec::new(), stamp, response }
+    fn answer(stamp: Option<u64>, response: Response) -> Reply {
+        Reply { tracing_id: None, warnings: Vec::new(), stamp, is_applied: None, response }
     }
 
     #[test]

@@ -154,6 +154,12 @@ pub(crate) fn is_use(cql: &str) -> bool {
     first_word(cql).eq_ignore_ascii_case("USE")
 }
 
+/// Whether a statement begins with BEGIN TRANSACTION.
+pub(crate) fn is_transaction(cql: &str) -> bool {
+    let after_first_word = cql.get(Lexer::new(cql).next_token().end..).unwrap_or_default();
+    first_word(cql).eq_ignore_ascii_case("BEGIN") && first_word(after_first_word).eq_ignore_ascii_case("TRANSACTION")
+}
+
 /// The first word after white space and comments; empty if something else comes first.
 pub(crate) fn first_word(cql: &str) -> &str {
     let token = Lexer::new(cql).next_token();

@@ -1,4 +1,4 @@
-//! Runs the examples of the driver's rustdoc and guide. They need a node, so rustdoc only compiles them. The examples
+//! Runs the examples of the driver's rustdoc. They need a node, so rustdoc only compiles them. The examples
 //! for racks and for TLS run in [`super::racks`] and [`super::tls`].
 
 #[path = "../../driver/examples/documented/batch.rs"]
@@ -21,6 +21,8 @@ mod row_stream;
 mod saved_page;
 #[path = "../../driver/examples/documented/table_metadata.rs"]
 mod table_metadata;
+#[path = "../../driver/examples/documented/unset.rs"]
+mod unset;
 #[path = "../../driver/examples/documented/values.rs"]
 mod values;
 
@@ -48,6 +50,8 @@ async fn the_examples_in_rustdoc_run() {
     assert_eq!(query::write_and_read(&session).await.unwrap(), Some(("Ada".to_owned(),)));
     values::add_users(&session).await.unwrap();
     assert_eq!(from_row::describe(&session, 2).await.unwrap(), "Grace None [], one of 3");
+    unset::edit(&session, 2, None, Some("g@example.org")).await.unwrap();
+    assert_eq!(from_row::describe(&session, 2).await.unwrap(), "Grace Some(\"g@example.org\") [], one of 3");
     assert_eq!(row_stream::longest_name(&session).await.unwrap(), "Grace".len());
     assert_eq!(conditional::reserve(&session, "ada").await.unwrap(), "reserved");
     assert_eq!(conditional::reserve(&session, "bob").await.unwrap(), "taken by Some(\"ada\")");
@@ -103,19 +107,9 @@ async fn the_metadata_example_lists_the_columns_of_a_table() {
 }
 
 #[test]
-fn every_program_in_the_guide_is_an_example_that_a_test_runs() {
-    let examples = [
-        include_str!("../../driver/examples/orders.rs"),
-        include_str!("../../driver/examples/documented/batch.rs"),
-        include_str!("../../driver/examples/documented/saved_page.rs"),
-        include_str!("../../driver/examples/documented/table_metadata.rs"),
-        include_str!("../../driver/examples/documented/rack.rs"),
-        include_str!("../../driver/examples/documented/tls.rs"),
-        include_str!("../../driver/examples/documented/conditional.rs"),
-    ];
-    let is_header = |line: &&str| line.is_empty() || line.starts_with("//!") || line.starts_with("#![");
-    let examples = examples.map(|source| source.lines().skip_while(is_header).collect::<Vec<_>>().join("\n"));
-    let blocks = manual::page("clients/rust-starling.md").split("```rust\n").skip(1);
-    let programs: Vec<&str> = blocks.map(|block| block.split_once("\n```").unwrap().0).collect();
-    assert_eq!(programs, examples);
+fn the_program_in_the_readme_is_an_example_that_a_test_runs() {
+    let blocks = manual::blocks(include_str!("../../driver/README.md"));
+    let programs: Vec<_> =
+        blocks.iter().filter(|block| block.language.starts_with("rust")).map(|block| block.code).collect();
+    assert_eq!(programs, [include_str!("../../driver/examples/orders.rs").split_once("\n\n").unwrap().1]);
 }

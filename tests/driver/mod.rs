@@ -5,10 +5,14 @@ mod documented;
 #[path = "../../driver/examples/typed.rs"]
 #[allow(dead_code, reason = "whoever runs the example begins in its `main`")]
 mod example;
+mod examples;
+mod package;
+mod preparing;
 mod quic;
 mod racks;
 mod schema;
 mod tls;
+mod transactions;
 mod typed;
 
 use starling_driver::{QueryOptions, Session, SessionBuilder};

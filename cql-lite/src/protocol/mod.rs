@@ -5,6 +5,8 @@
 //! [`request`] decodes requests without copying, and [`response`] and [`rows`] encode responses. For clients,
 //! [`client`] encodes requests and decodes responses.
 
+#[doc(hidden)]
+pub mod applied;
 pub mod assembler;
 pub mod client;
 pub mod compression;

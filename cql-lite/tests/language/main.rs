@@ -1,5 +1,6 @@
 //! Tests of types, values, the parser and the native protocol.
 
+mod applied;
 mod lexer;
 mod literals;
 mod ordered;

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use starling_cql_lite::protocol::client::{Response, ResponseFrame};
+use starling_cql_lite::protocol::client::Response;
 use starling_cql_lite::protocol::payload::Payload;
 use starling_cql_lite::protocol::request::QueryParameters;
 use starling_cql_lite::protocol::{CqlError, Request};
@@ -25,6 +25,7 @@ use crate::request_id::RequestId;
 use crate::stamp::{HighestStamp, is_stamped};
 use channel::Channel;
 use handshake::{Agreement, handshake};
+pub(crate) use wire::Reply;
 use wire::{Decoder, Extras};
 
 /// Why a request got no answer.
@@ -168,7 +169,7 @@ impl Connection {
     }
 
     /// Sends a request and waits for the answer, without a time limit.
-    pub async fn request(&self, request: &Request<'_>) -> Result<ResponseFrame, Failure> {
+    pub async fn request(&self, request: &Request<'_>) -> Result<Reply, Failure> {
         self.exchange(request, None, None, false).await
     }
 
@@ -180,7 +181,7 @@ impl Connection {
         highest: &HighestStamp,
         id: Option<RequestId>,
         is_traced: bool,
-    ) -> Result<ResponseFrame, Failure> {
+    ) -> Result<Reply, Failure> {
         let stamp = (self.agreement.takes_stamps && is_stamped(request)).then_some(highest);
         let sent = highest.get();
         let frame = self.exchange(request, stamp, id, is_traced && is_stamped(request)).await?;
@@ -195,7 +196,7 @@ impl Connection {
         highest: Option<&HighestStamp>,
         id: Option<RequestId>,
         is_traced: bool,
-    ) -> Result<ResponseFrame, Failure> {
+    ) -> Result<Reply, Failure> {
         let permit = self.channel.permits.clone().acquire_owned().await;
         let permit = permit.map_err(|_| Failure::NotSent("the connection is closed".to_owned()))?;
         let payload =

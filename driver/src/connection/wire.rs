@@ -7,7 +7,10 @@ use starling_cql_lite::protocol::frame::{Direction, FLAG_COMPRESSION, HEADER_BYT
 use starling_cql_lite::protocol::payload::Payload;
 use starling_cql_lite::protocol::request::QueryParameters;
 use starling_cql_lite::protocol::segment::read_segment;
-use starling_cql_lite::protocol::{Compression, FrameAssembler, Header, Request, SegmentFormat, decode_header};
+use starling_cql_lite::protocol::{
+    Compression, FrameAssembler, Header, Request, SegmentFormat, applied, decode_header,
+};
+use uuid::Uuid;
 
 use crate::CqlError;
 use crate::error::names_rate_limit;
@@ -65,6 +68,18 @@ pub(crate) struct Extras {
     pub is_traced: bool,
 }
 
+/// A decoded response frame.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub tracing_id: Option<Uuid>,
+    pub warnings: Vec<String>,
+    /// The clock value of the node.
+    pub stamp: Option<u64>,
+    /// Whether the condition of a transaction held, if the node reports that.
+    pub is_applied: Option<bool>,
+    pub response: Response,
+}
+
 /// A response frame whose body is not decoded yet.
 #[derive(Debug)]
 pub(crate) struct RawReply {
@@ -74,7 +89,7 @@ pub(crate) struct RawReply {
 
 impl RawReply {
     /// Decodes the body.
-    pub fn decode(&self) -> Result<ResponseFrame, String> {
+    pub fn decode(&self) -> Result<Reply, String> {
         let mut frame = decode_response(&self.header, &self.body).map_err(|error| error.to_string())?;
         // A node can report a rate limit as Invalid, for the sake of other drivers. Such a request may still be sent again.
         if let Response::Error(CqlError::Invalid(message)) = &mut frame.response
@@ -82,7 +97,8 @@ impl RawReply {
         {
             frame.response = Response::Error(CqlError::Overloaded(std::mem::take(message)));
         }
-        Ok(frame)
+        let ResponseFrame { tracing_id, warnings, stamp, response } = frame;
+        Ok(Reply { tracing_id, warnings, stamp, is_applied: applied::read(&self.header, &self.body), response })
     }
 }
 

@@ -7,6 +7,7 @@ mod interop;
 mod query;
 mod row_stream;
 mod to_value;
+mod transaction;
 mod values;
 
 pub use conditional::Conditional;
@@ -17,7 +18,8 @@ pub(crate) use from_value::convert;
 pub use interop::json::Json;
 pub use query::{Query, Statement};
 pub use row_stream::RowStream;
-pub use to_value::ToValue;
+pub use to_value::{MaybeUnset, ToValue};
+pub use transaction::TransactionOutcome;
 pub use values::Values;
 
 /// Functions for the code that the derive macros generate. They can change in any release.

@@ -3,8 +3,9 @@
 use starling_cql_lite::value::Value;
 use starling_ring::ConsistencyLevel;
 
-use super::{Conditional, FromRow, RowStream, Values};
-use crate::{Batch, DriverError, Pages, PreparedStatement, QueryOptions, QueryResult, Session};
+use super::{Conditional, FromRow, RowStream, TransactionOutcome, Values};
+use crate::statement::is_transaction;
+use crate::{Batch, CqlError, DriverError, Pages, PreparedStatement, QueryOptions, QueryResult, Session};
 
 /// The text of a statement, or a prepared statement. References to strings and to a [`PreparedStatement`] convert into it.
 #[derive(Clone, Copy, Debug)]
@@ -98,6 +99,20 @@ impl<V: Values> Query<'_, V> {
     /// Runs a write with `IF`, and tells whether it was applied.
     pub async fn conditional<T: FromRow>(self) -> Result<Conditional<T>, DriverError> {
         Conditional::of(self.run().await)
+    }
+
+    /// Runs `BEGIN TRANSACTION ... COMMIT TRANSACTION`, and tells whether it was applied. An error means that this call has
+    /// written nothing. Any other statement fails with [`CqlError::Invalid`], and is not sent.
+    pub async fn transaction(self) -> Result<TransactionOutcome, DriverError> {
+        let cql = match self.statement {
+            Statement::Text(cql) => cql,
+            Statement::Prepared(prepared) => prepared.cql(),
+        };
+        if !is_transaction(cql) {
+            let message = "the statement is not a transaction";
+            return Err(CqlError::invalid(message).into());
+        }
+        TransactionOutcome::of(self.run().await)
     }
 
     /// Returns the rows as a stream, which fetches one page at a time.

@@ -14,7 +14,7 @@ use uuid::Uuid;
 /// A Rust type that can be bound to a marker: those of [`FromValue`](crate::FromValue), slices, `str` and references.
 ///
 /// An integer fits any integer column in whose range it lies. A `Vec` fits a list, a set and a vector; `Vec<u8>` is a blob.
-/// `None` is null, and [`Value::Unset`] leaves a column unchanged. `#[derive(ToValue)]` turns a struct into a user-defined
+/// `None` is null, and [`MaybeUnset::Unset`] leaves a column unchanged. `#[derive(ToValue)]` turns a struct into a user-defined
 /// type, and a struct with one unnamed field into that field.
 pub trait ToValue {
     /// Converts to a CQL value.
@@ -83,6 +83,37 @@ impl ToValue for SystemTime {
 impl<T: ToValue> ToValue for Option<T> {
     fn to_value(&self) -> Result<Value, ValueError> {
         self.as_ref().map_or(Ok(Value::Null), T::to_value)
+    }
+}
+
+/// A value for a bind marker that can leave its column unchanged. A bound `None` deletes the column's value instead, and writes
+/// a tombstone. An `Option` converts into this type, with `None` as [`MaybeUnset::Unset`].
+///
+/// ```no_run
+#[doc = include_str!("../../examples/documented/unset.rs")]
+/// ```
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MaybeUnset<T> {
+    /// Writes this value. `Set(None)` writes null.
+    Set(T),
+    /// Writes nothing. A key, and an element of a collection, cannot be unset.
+    #[default]
+    Unset,
+}
+
+impl<T> From<Option<T>> for MaybeUnset<T> {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(MaybeUnset::Unset, MaybeUnset::Set)
+    }
+}
+
+impl<T: ToValue> ToValue for MaybeUnset<T> {
+    fn to_value(&self) -> Result<Value, ValueError> {
+        match self {
+            MaybeUnset::Set(value) => value.to_value(),
+            MaybeUnset::Unset => Ok(Value::Unset),
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 mod connections;
 mod keyspaces;
 mod policies;
+mod preparing;
 mod request_ids;
 mod stamps;
 mod stub;

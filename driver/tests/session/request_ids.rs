@@ -6,7 +6,9 @@ use std::sync::Mutex;
 use bytes::Bytes;
 use starling_cql_lite::protocol::error::WriteType;
 use starling_driver::ConsistencyLevel::{LocalSerial, Serial};
-use starling_driver::{Batch, BatchKind, CqlError, CqlType, DriverError, RequestId, Session, Value};
+use starling_driver::{
+    Batch, BatchKind, CqlError, CqlType, DriverError, RequestId, Session, TransactionOutcome, Value,
+};
 
 use crate::stub::{Action, Received, Stub, column};
 use crate::{TOKENS, connect, default, owner};
@@ -209,4 +211,20 @@ async fn was_applied_reads_the_result_of_a_conditional_write() {
     assert_eq!(result.first().unwrap().get::<i32>("v").unwrap(), 3);
     let plain = session.query("INSERT INTO t (k) VALUES (1)", &[], &default()).await.unwrap();
     assert!(matches!(plain.was_applied(), Err(DriverError::Column(_))));
+}
+
+#[tokio::test]
+async fn a_transaction_is_never_taken_as_applied_unless_the_server_says_so() {
+    let transaction = "begin /* all */ transaction DELETE FROM t WHERE k = 1; COMMIT TRANSACTION";
+    let refusal = Action::Error(CqlError::invalid("no such table"));
+    let (stub, session) = start(ALL_NODES, vec![Action::Void, refusal], timeout).await;
+    let run = async |cql: &str| session.cql(cql, ()).options(default().timeout_ms(1_000)).transaction().await;
+    assert!(matches!(run(transaction).await, Ok(TransactionOutcome::Unreported(_))));
+    assert!(matches!(run(transaction).await, Err(DriverError::Server(CqlError::Invalid(_)))));
+    assert_eq!(stub.take_received().len(), 2);
+    for other in [INSERT, "BEGIN BATCH DELETE FROM t WHERE k = 1 APPLY BATCH", ""] {
+        assert!(matches!(run(other).await, Err(DriverError::Server(CqlError::Invalid(_)))), "{other}");
+    }
+    assert!(stub.take_received().is_empty());
+    assert!(matches!(run(transaction).await, Ok(TransactionOutcome::Unknown(_))));
 }

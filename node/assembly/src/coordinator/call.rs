@@ -134,6 +134,13 @@ impl ClientCall {
         }
     }
 
+    /// Lets the response to a transaction say whether its condition held.
+    pub(crate) fn note_outcome(&mut self, is_applied: bool) {
+        if let Some(ticket) = &mut self.ticket {
+            ticket.request = ticket.sink.with_outcome(ticket.request, is_applied);
+        }
+    }
+
     /// The timeout of the role's service level.
     pub fn level_timeout_ms(&self) -> Option<u64> {
         self.account.as_ref()?.timeout_ms()
@@ -170,9 +177,9 @@ impl ClientCall {
             context.metrics.ended(self.operation, self.level, outcome, duration_us);
         }
         if let Some(account) = self.account.take() {
-            account.record(duration_us, outcome != RequestOutcome::Success);
+            account.record(duration_us, outcome.is_failure());
         }
-        if let Some(statement) = self.statement.take() {
+        if let Some(statement) = self.statement.take().filter(|_| outcome != RequestOutcome::Unprepared) {
             let rows = match response.without_warnings() {
                 ClientResponse::Rows { page, .. } => page.row_count() as u64,
                 ClientResponse::EncodedRows { page, .. } => page.row_count() as u64,

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use starling_assembly::client::{ClientName, ClientRequest, ClientResponse, ClientSink, Session};
 use starling_assembly::traces::{TraceKey, TraceWish};
 use starling_assembly::workloads::work::CLIENT_BYTE_NS;
+use starling_cql_lite::protocol::applied;
 use starling_cql_lite::protocol::error::CqlError;
 use starling_cql_lite::protocol::event::Event;
 use starling_cql_lite::protocol::response::{ResponseHead, write_error, write_event};
@@ -339,7 +340,7 @@ impl Connection {
     /// Adds a response. A response to a read that does not fit into the memory budget is replaced by an OVERLOADED
     /// error. A response to a write is never replaced: drivers retry after OVERLOADED, and the write has already been
     /// executed.
-    fn append_response(&self, head: &ResponseHead<'_>, response: &ClientResponse) {
+    fn append_response(&self, head: &ResponseHead<'_>, response: &ClientResponse, is_applied: Option<bool>) {
         let mut outgoing = self.outgoing.lock();
         if outgoing.is_closed {
             return;
@@ -349,6 +350,9 @@ impl Connection {
         let frames = outgoing.frames();
         let before = frames.len();
         responses::write(frames, head, response);
+        if let Some(is_applied) = is_applied {
+            applied::add(frames, before, is_applied);
+        }
         let mut added = frames.len() - before;
         let estimate = self.response_bytes_estimate.load(Ordering::Relaxed);
         // An estimate above the pool's size would delay the next requests, although they need not wait for the pool.
@@ -521,7 +525,8 @@ impl Connection {
 
 impl ClientSink for Connection {
     fn respond(&self, request: u64, response: ClientResponse) {
-        let RequestFacts { stream, is_traced, is_stamped, pass_tick, request_bytes } = RequestFacts::unpack(request);
+        let RequestFacts { stream, is_traced, is_stamped, pass_tick, is_applied, request_bytes } =
+            RequestFacts::unpack(request);
         let mut head = ResponseHead::new(self.version.load(Ordering::Relaxed), stream);
         if is_traced {
             // If two requests use the same stream id, only the trace id of the later request is kept.
@@ -533,9 +538,9 @@ impl ClientSink for Connection {
         }
         let (size_bytes, limit_bytes) = (responses::page_bytes(&response), self.budget().page_limit_bytes());
         if size_bytes > limit_bytes && response.is_of_a_read() {
-            self.append_response(&head, &responses::too_large(size_bytes, limit_bytes));
+            self.append_response(&head, &responses::too_large(size_bytes, limit_bytes), None);
         } else {
-            self.append_response(&head, &response);
+            self.append_response(&head, &response, is_applied);
         }
         drop(response);
         self.end(request_bytes);
@@ -547,6 +552,10 @@ impl ClientSink for Connection {
 
     fn takes_encoded_rows(&self) -> bool {
         true
+    }
+
+    fn with_outcome(&self, request: u64, is_applied: bool) -> u64 {
+        RequestFacts { is_applied: Some(is_applied), ..RequestFacts::unpack(request) }.pack()
     }
 
     fn name(&self) -> ClientName {

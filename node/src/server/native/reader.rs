@@ -462,8 +462,8 @@ impl Reader {
             request if self.version.is_some() && requests::is_for_node(&request) => {
                 let sink: Arc<dyn ClientSink> = self.connection.clone();
                 let (is_stamped, pass_tick) = (payload.stamp.is_some(), self.gate_place.use_pass());
-                let facts =
-                    RequestFacts { stream: header.stream, is_traced, is_stamped, pass_tick, request_bytes: size_bytes };
+                let (stream, request_bytes) = (header.stream, size_bytes);
+                let facts = RequestFacts { stream, is_traced, is_stamped, pass_tick, is_applied: None, request_bytes };
                 let ticket = ClientTicket { sink, request: facts.pack() };
                 self.turn_frames = self.turn_frames.saturating_sub(REQUEST_IN_FRAMES).max(1);
                 let request = requests::to_client_request(header.version, body, payload, request);

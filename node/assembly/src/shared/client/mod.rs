@@ -281,6 +281,12 @@ pub trait ClientSink: Send + Sync {
         false
     }
 
+    /// The number under which to respond to a transaction, so that the sink learns whether the condition held.
+    #[doc(hidden)]
+    fn with_outcome(&self, request: u64, _is_applied: bool) -> u64 {
+        request
+    }
+
     /// Who the client is.
     fn name(&self) -> ClientName {
         ClientName::default()

@@ -129,6 +129,12 @@ pub enum RequestOutcome {
 }
 
 impl RequestOutcome {
+    /// Whether the application sees an error. After UNPREPARED, its driver prepares the statement and sends the request again.
+    #[doc(hidden)]
+    pub fn is_failure(self) -> bool {
+        !matches!(self, RequestOutcome::Success | RequestOutcome::Unprepared)
+    }
+
     /// All outcomes, in the order of their numbers.
     pub const ALL: [RequestOutcome; 8] = [
         RequestOutcome::Success,

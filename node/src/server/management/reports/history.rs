@@ -67,7 +67,7 @@ impl Totals {
         for (kind, level) in
             READS.into_iter().chain(WRITES).flat_map(|kind| ConsistencyLevel::ALL_LEVELS.map(|level| (kind, level)))
         {
-            let failures = RequestOutcome::ALL.into_iter().filter(|outcome| *outcome != RequestOutcome::Success);
+            let failures = RequestOutcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
             errors += failures.map(|outcome| metrics.requests(kind, Some(level), outcome)).sum::<u64>();
         }
         Totals { at: Instant::now(), reads: durations(READS), writes: durations(WRITES), errors }

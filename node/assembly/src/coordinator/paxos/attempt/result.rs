@@ -52,7 +52,7 @@ pub(in crate::coordinator::paxos) fn stored_result<'a>(
 }
 
 impl Proposer {
-    pub(super) fn answer(&self, Request { call, bound, .. }: Request, result: Result<Answer, CqlError>) {
+    pub(super) fn answer(&self, Request { mut call, bound, .. }: Request, result: Result<Answer, CqlError>) {
         let attempts = &self.context.attempts;
         let counter = match &result {
             Ok(_) if bound.is_read_only() => &attempts.read_only,
@@ -64,6 +64,9 @@ impl Proposer {
             Err(_) => &attempts.failed,
         };
         counter.fetch_add(1, Ordering::Relaxed);
+        if let Ok((is_applied, _)) = &result {
+            call.note_outcome(*is_applied);
+        }
         let response = result.map(|(_, cells)| match bound.result_columns() {
             Some((table, columns)) => ClientResponse::Rows {
                 metadata: RowsMetadata::Conditional(table.clone(), columns.to_vec()),
