@@ -11,6 +11,7 @@ mod members;
 mod nodejs;
 mod python;
 mod report;
+mod request_ids;
 mod run;
 mod rust;
 mod script;

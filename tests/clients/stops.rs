@@ -136,7 +136,9 @@ async fn java_driver_fails_no_write() {
     assert_eq!(errors.concat(), [""; 0]);
 }
 
-/// gocql has a race that no server can avoid; see docs/manual/clients/gocql.md.
+/// gocql 2.1.2 has races that no server can avoid. It returns every error of a query that is not idempotent, even if the query was never
+/// sent. Its pool hands out a closed connection until the last step of closing it. After the event DOWN, it closes connections without
+/// waiting for the queries in flight.
 #[tokio::test]
 async fn gocql_fails_only_writes_that_were_not_executed() {
     let load = Load { name: "gocql-stops", client: &GOCQL, command: gocql, protocol_version: 5, pause_ms: 0 };

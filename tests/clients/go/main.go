@@ -129,6 +129,8 @@ func main() {
 	run := carryOutScript
 	if len(os.Args) > 1 && os.Args[1] == "append" {
 		run = appendUntilStopped
+	} else if len(os.Args) > 1 && os.Args[1] == "request-id" {
+		run = sendTwice
 	}
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
