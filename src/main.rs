@@ -11,6 +11,7 @@ mod packaging;
 mod parent;
 mod profile;
 mod setup;
+mod test_node;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -43,6 +44,12 @@ enum Command {
     /// Run one node for `starling demo`.
     #[command(hide = true)]
     DemoNode(demo::node::DemoNodeArguments),
+    /// Run a throw-away node for the tests of an application.
+    ///
+    /// The node listens on free ports of 127.0.0.1, and prints one line when it is ready:
+    /// `ready host_id=ID cql=IP:PORT internode=IP:PORT admin=IP:PORT`. Each keyspace gets one replica, whatever its definition says.
+    /// On SIGTERM or SIGINT, or when the process that started it has ended, the node ends and removes its data.
+    TestNode(test_node::TestNodeArguments),
     /// Run CQL statements, interactively or from a script.
     Shell(Box<ShellCommand>),
     /// Put load on any server that speaks CQL, and measure it.
@@ -76,6 +83,7 @@ fn main() -> ExitCode {
             Err(error) => Err(error),
         },
         Command::DemoNode(arguments) => demo::node::run(arguments),
+        Command::TestNode(arguments) => test_node::run(arguments),
         Command::Shell(arguments) => return exit_code(starling_shell::run_command(*arguments)),
         Command::Bench(arguments) => starling_bench::run(*arguments),
         Command::Admin(arguments) => admin::run(&arguments),
