@@ -8,8 +8,10 @@ mod command_line;
 mod demo;
 mod node;
 mod packaging;
+mod parent;
 mod profile;
 mod setup;
+mod test_node;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,9 +24,10 @@ use starling_shell::{MigrateCommand, ShellCommand, StreamCommand};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A leaderless wide-row database that speaks CQL.
+/// A database for applications that must keep reading and writing while machines fail. It speaks CQL, the SQL-like language of
+/// Apache Cassandra.
 #[derive(Parser)]
-#[command(name = "starling", version, about)]
+#[command(name = "starling", version)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -36,8 +39,17 @@ enum Command {
     Node(node::NodeArguments),
     /// Write the certificates, keys and settings of a secure cluster.
     Setup(setup::SetupCommand),
-    /// Run a small cluster in one process, with a shell.
+    /// Run a small cluster on this machine, with a shell and a guided tour.
     Demo(demo::DemoArguments),
+    /// Run one node for `starling demo`.
+    #[command(hide = true)]
+    DemoNode(demo::node::DemoNodeArguments),
+    /// Run a throw-away node for the tests of an application.
+    ///
+    /// The node listens on free ports of 127.0.0.1, and prints one line when it is ready:
+    /// `ready host_id=ID cql=IP:PORT internode=IP:PORT admin=IP:PORT`. Each keyspace gets one replica, whatever its definition says.
+    /// On SIGTERM or SIGINT, or when the process that started it has ended, the node ends and removes its data.
+    TestNode(test_node::TestNodeArguments),
     /// Run CQL statements, interactively or from a script.
     Shell(Box<ShellCommand>),
     /// Put load on any server that speaks CQL, and measure it.
@@ -66,7 +78,12 @@ fn main() -> ExitCode {
     finish(match arguments.command {
         Command::Node(arguments) => arguments.run(),
         Command::Setup(arguments) => setup::run(&arguments),
-        Command::Demo(arguments) => demo::run(arguments),
+        Command::Demo(arguments) => match demo::run(&arguments) {
+            Ok(code) => return exit_code(code),
+            Err(error) => Err(error),
+        },
+        Command::DemoNode(arguments) => demo::node::run(arguments),
+        Command::TestNode(arguments) => test_node::run(arguments),
         Command::Shell(arguments) => return exit_code(starling_shell::run_command(*arguments)),
         Command::Bench(arguments) => starling_bench::run(*arguments),
         Command::Admin(arguments) => admin::run(&arguments),
