@@ -53,7 +53,9 @@ fn overview() -> String {
     let list =
         |text| parse(text).map(|topic| format!("  {:<20}{}\n", topic.names[0], topic.summary)).collect::<String>();
     format!(
-        "\nCommands of the shell end with their line:\n{}\nOnly in the shell of starling demo:\n{}\n\
+        "\nCommands of the shell end with their line:\n{}\n\
+         COPY goes on if the next line begins with WITH or AND. So at the prompt, it runs\n\
+         at once only with a semicolon.\n\nOnly in the shell of starling demo:\n{}\n\
          Statements end with a semicolon:\n{}\n\
          HELP SELECT explains one topic. Tab completes, Ctrl-R searches the history.\n\n",
         list(commands),

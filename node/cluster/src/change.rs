@@ -139,7 +139,7 @@ impl ChangeRequest {
             if has_masks && !metadata.can_have_roles() {
                 return Err(invalid(TOO_OLD_FOR_ROLES.into()));
             }
-            // All nodes must find the same words in a text, whichever statement or restore has made the index.
+            // All nodes must find the same words in a text. A restore can bring an index from a newer cluster.
             if metadata.format_version.number() < 9 {
                 schema.use_first_analyzers();
             }

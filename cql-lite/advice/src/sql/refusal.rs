@@ -7,7 +7,6 @@ use crate::quoted;
 
 const LOGIN: &str = "Roles, permissions and service levels need logins, which this cluster has turned off. For a demo, run `starling demo --login`. \
     For your own nodes, set authenticator: PasswordAuthenticator in their settings, and restart them.";
-const DATACENTERS: &str = "The class 'NetworkTopologyStrategy' takes the names of existing datacenters, or 'replication_factor' for all of them.";
 const NO_VALUES: &str =
     "Only a driver can send values for bind markers. Write the values into the statement, as in 'Sun' or 42.";
 
@@ -58,7 +57,6 @@ pub(crate) fn for_message(message: &str) -> Option<String> {
             "A ranking returns only the best rows: add LIMIT 10 at the end."
         }
         _ if message.starts_with("You have to be logged in") => LOGIN,
-        _ if is_about_datacenter(message) => DATACENTERS,
         _ if lacks_values(message) => NO_VALUES,
         _ => return None,
     };

@@ -99,6 +99,9 @@ impl QueryProcessor {
             if !metadata.can_read_ranges() {
                 outcome.schema.make_default_indexes_exact();
             }
+            if metadata.format_version.number() < 9 {
+                outcome.warnings.extend(outcome.schema.use_first_analyzers());
+            }
             if !metadata.can_capture() {
                 outcome.warnings.extend(outcome.schema.postpone_default_streams());
             }

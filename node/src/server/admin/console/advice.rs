@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use starling_assembly::ClusterState;
 use starling_catalog::schema::Schema;
 use starling_catalog::schema::create_statement::{create_index, create_table, create_type, create_view};
+use starling_cql_advice::sql::refusal;
 use starling_cql_advice::suggest::{self, Missing};
 use starling_cql_advice::{filtering, place, sql, table_of, words};
 
@@ -21,6 +22,10 @@ pub(super) fn explain(message: &str, statement: &str, current: Option<&str>, clu
         }
         None if filtering::is_refusal(message) => {
             (None, schema.and_then(|schema| key_advice(statement, current, schema)))
+        }
+        None if refusal::is_about_datacenter(message) => {
+            let datacenters = cluster.into_iter().flat_map(|cluster| cluster.topology().datacenters());
+            (None, Some(refusal::for_datacenter(message, datacenters.map(|one| one.name.as_str()))))
         }
         None => {
             let known = Missing::in_message(message).and(schema).map(names_in);
