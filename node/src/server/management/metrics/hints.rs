@@ -16,28 +16,44 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Res
     let counts = pending.iter().map(|hints| (of(&hints.target), hints.summary.count));
     page.gauges(
         "hints_pending",
-        "Writes that are kept for a replica that missed them, by replica (a host id).",
+        "Hints stored for a replica. If this does not fall while the replica is up, the replica refuses the \
+         hints: check its log.",
         counts,
     )?;
     let size_bytes = pending.iter().map(|hints| hints.summary.size_bytes).sum();
     let size = Depth { now: size_bytes, limit: store.hints().limits().size_bytes_max };
-    page.bounded("hints_bytes", "What they take.", size)?;
+    page.bounded(
+        "hints_bytes",
+        "Size of all stored hints. At the limit, no more hints are stored. A high value means a long outage \
+         of a replica, or a high write rate.",
+        size,
+    )?;
     let value = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let (kept, handed) = (store.hints().stats(), &node.handoff.metrics);
-    page.counter("hints_kept", "Hints that were kept.", value(&kept.kept))?;
+    page.counter("hints_kept", "Hints that this node has stored.", value(&kept.kept))?;
     let (full, window) = (value(&kept.dropped_full), value(&kept.dropped_window));
     let other = value(&handed.dropped).saturating_sub(full + window);
     let dropped = [("full", full), ("window", window), ("failed", other)];
     page.counters(
         "hints_dropped",
-        "Writes that a replica missed and that were not kept for it.",
+        "Missed writes for which no hint was stored. The reason is `full` (the size limit), `window` (the \
+         replica has been down for longer than `max_hint_window`) or `failed` (this node could not write the \
+         hint).",
         dropped.map(|(reason, count)| ([("reason", reason)], count)),
     )?;
     let counters = [
-        ("hints_delivered", "Hints that have arrived.", &handed.delivered),
-        ("hints_rerouted", "Hints that went to others, who own the data by now.", &handed.rerouted),
-        ("hints_obsolete", "Hints of tables that were dropped or truncated meanwhile.", &handed.obsolete),
-        ("hints_expired", "Hints older than their table's gc_grace_seconds; not delivered.", &handed.expired),
+        ("hints_delivered", "Delivered hints.", &handed.delivered),
+        (
+            "hints_rerouted",
+            "Delivered hints that went to other replicas, because the data had moved.",
+            &handed.rerouted,
+        ),
+        ("hints_obsolete", "Hints discarded because their table was dropped or truncated.", &handed.obsolete),
+        (
+            "hints_expired",
+            "Hints discarded because they were older than their table's `gc_grace_seconds`.",
+            &handed.expired,
+        ),
     ];
     for (name, help, counter) in counters {
         page.counter(name, help, value(counter))?;

@@ -20,50 +20,80 @@ pub(super) fn write(page: &mut Page<'_>, links: &Links) -> fmt::Result {
     };
     page.counters(
         "internode_messages_offered",
-        "Messages for other nodes, those dropped included.",
+        "Messages for other nodes, including dropped messages.",
         by_kind(&figures.offered),
     )?;
-    page.counters("internode_messages_received", "Messages from other nodes.", by_kind(&figures.received))?;
-    page.counters("internode_received_bytes", "Bytes of messages from other nodes.", by_kind(&figures.received_bytes))?;
-    let counters = [
-        ("internode_messages_sent", "Messages handed to a link.", &figures.sent),
-        ("internode_messages_dropped", "Messages that no link took: peer away, queue full.", &figures.dropped),
-        ("internode_links_reset", "Links that ended because the peer had restarted.", &figures.reset),
-        (
-            "internode_compression_input_bytes",
-            "Bytes of messages that were compressed.",
-            &figures.compression_input_bytes,
-        ),
-        ("internode_compression_output_bytes", "Their size after compression.", &figures.compression_output_bytes),
-    ];
-    for (name, help, value) in counters {
-        page.counter(name, help, value.load(Ordering::Relaxed))?;
-    }
+    page.counters("internode_messages_received", "Messages received from other nodes.", by_kind(&figures.received))?;
+    page.counters(
+        "internode_received_bytes",
+        "Size of the received messages, without compression.",
+        by_kind(&figures.received_bytes),
+    )?;
+    write_counters(page, links)?;
     let peers: Vec<(String, _)> = links.peers().into_iter().map(|(host, peer)| (host.to_string(), peer)).collect();
     let of = |host: &String| [("peer", host.clone())];
     let open = peers.iter().map(|(host, peer)| (of(host), peer.links as u64));
-    page.gauges("internode_links", "Open links by peer (a host id).", open)?;
+    page.gauges(
+        "internode_links",
+        "Open connections to the peer. If this is 0 or absent, the peer is unreachable.",
+        open,
+    )?;
     page.gauge(
         "internode_delivery_tasks",
-        "Further tasks that serve reads and answers from other nodes.",
+        "Further tasks that serve reads and answers from other nodes, at most one for each core. At that \
+         limit, the connections serve them.",
         links.delivery_tasks() as u64,
     )?;
     let round_trips = peers.iter().map(|(host, peer)| (of(host), peer.round_trip.as_secs_f64()));
-    page.gauges("internode_round_trip_seconds", "Round trip time as the link measures it.", round_trips)?;
+    page.gauges("internode_round_trip_seconds", "Round-trip time to the peer.", round_trips)?;
     let lanes = peers.iter().flat_map(|(host, peer)| {
         let lanes = Lane::ALL.into_iter().zip(peer.lane_bytes);
         lanes.map(|(lane, bytes)| ([("peer", host.clone()), ("lane", lane.name().into())], bytes as u64))
     });
-    page.gauges("internode_queue_bytes", "Messages that wait in a link's lane.", lanes)?;
+    page.gauges(
+        "internode_queue_bytes",
+        "Size of the messages queued in a lane. With several connections to the peer, this is the fullest \
+         queue. At the limit, further messages are dropped. If this rises, the peer or the network is slow.",
+        lanes,
+    )?;
     page.limit("internode_queue_bytes", LIMITS.lane_bytes as u64)?;
     page.bounded(
         "internode_kept_bytes",
-        "Messages for the peer with most of them that wait for a link to be made.",
+        "Size of the messages that wait for a connection to open, for the peer with the largest backlog. At \
+         the limit, further messages are dropped.",
         Depth::new(links.most_kept_bytes(), LIMITS.kept_bytes),
     )?;
     page.bounded(
         "internode_handshakes",
-        "Links from others that are being made.",
+        "Incoming handshakes in progress. At the limit, further handshakes are ignored.",
         Depth::new(links.handshakes(), LIMITS.handshakes),
     )
+}
+
+fn write_counters(page: &mut Page<'_>, links: &Links) -> fmt::Result {
+    let figures = &links.figures;
+    let counters = [
+        ("internode_messages_sent", "Messages handed to a connection.", &figures.sent),
+        (
+            "internode_messages_dropped",
+            "Messages dropped because the peer was unreachable or the queue was full. A dropped request times \
+             out.",
+            &figures.dropped,
+        ),
+        ("internode_links_reset", "Connections that ended because the peer had restarted.", &figures.reset),
+        (
+            "internode_compression_input_bytes",
+            "Size of the sent messages that were compressed.",
+            &figures.compression_input_bytes,
+        ),
+        (
+            "internode_compression_output_bytes",
+            "Size of the compressed messages after compression.",
+            &figures.compression_output_bytes,
+        ),
+    ];
+    for (name, help, value) in counters {
+        page.counter(name, help, value.load(Ordering::Relaxed))?;
+    }
+    Ok(())
 }

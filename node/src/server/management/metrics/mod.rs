@@ -1,6 +1,7 @@
 //! Figures of the node for `/metrics` (OpenMetrics text) and `starling admin`.
 //!
 //! Whatever is counted is an atomic where it is counted; a scrape reads it. Nothing here runs for a request.
+//! The help texts are also the rows of docs/manual/metrics.md. The encoder does not escape them, so they have no double quotes.
 
 mod access;
 mod admin;

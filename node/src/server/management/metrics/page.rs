@@ -49,7 +49,7 @@ impl<'a> Page<'a> {
 
     /// The bound of a gauge.
     pub(super) fn limit(&mut self, name: &str, limit: u64) -> fmt::Result {
-        self.gauge(&format!("{name}_limit"), &format!("Bound of starling_{name}."), limit)
+        self.gauge(&format!("{name}_limit"), &format!("The limit of starling_{name}."), limit)
     }
 
     /// A value that only goes up; its name ends in `_total` on the page.

@@ -22,18 +22,23 @@ impl Process {
 }
 
 pub(super) fn write(page: &mut Page<'_>, process: &Process) -> fmt::Result {
-    page.info("build", "The program.", &[("version", env!("CARGO_PKG_VERSION"))])?;
-    page.gauge("process_start_time_seconds", "When the node was started, since 1970.", process.start_time_s)?;
+    page.info("build", "The label `version` is the version of the binary.", &[("version", env!("CARGO_PKG_VERSION"))])?;
+    page.gauge("process_start_time_seconds", "When the process started, as a Unix time.", process.start_time_s)?;
     if let Some(bytes) = read("/proc/self/status").as_deref().and_then(resident_bytes) {
-        page.gauge("process_resident_memory_bytes", "Memory that the process occupies.", bytes)?;
+        page.gauge("process_resident_memory_bytes", "Resident memory.", bytes)?;
     }
     if let Some((cpu_s, threads)) = read("/proc/self/stat").as_deref().and_then(cpu_seconds_and_threads) {
         page.counter("process_cpu_seconds", "CPU time of all threads.", cpu_s)?;
-        page.gauge("process_threads", "Threads.", threads)?;
+        page.gauge("process_threads", "Number of threads.", threads)?;
     }
     if let Ok(descriptors) = fs::read_dir("/proc/self/fd") {
         // One of them is the directory that is being read.
-        page.gauge("process_open_fds", "Open file descriptors.", descriptors.count().saturating_sub(1) as u64)?;
+        page.gauge(
+            "process_open_fds",
+            "Open file descriptors. At the limit, the node cannot open connections or files, so raise `ulimit \
+             -n`.",
+            descriptors.count().saturating_sub(1) as u64,
+        )?;
     }
     if let Some(limit) = read("/proc/self/limits").as_deref().and_then(descriptor_limit) {
         page.limit("process_open_fds", limit)?;

@@ -22,84 +22,111 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Res
     let ended = [("level", value(&figures.completed)), ("failed", value(&figures.failed))];
     page.counters(
         "anti_entropy_comparisons",
-        "Comparisons of a table with another replica that this node led, by how they ended.",
+        "Repair sessions that this node has led. The outcome is `level` (the replicas ended in sync) or \
+         `failed`. If `failed` rises, the other replica is down or its disk is failing.",
         ended.map(|(how, count)| ([("outcome", how)], count)),
     )?;
     let moved = [("sent", value(&figures.rows_sent)), ("received", value(&figures.rows_received))];
     page.counters(
         "anti_entropy_rows",
-        "Rows that one of two replicas lacked, in comparisons that this node led.",
+        "Rows that were `sent` or `received` because one replica lacked them, in sessions that this node has \
+         led.",
         moved.map(|(way, count)| ([("direction", way)], count)),
     )?;
+    write_counters(page, node, store)?;
+    write_tables(page, node)?;
+    write_state(page, node, store)
+}
+
+fn write_counters(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
+    let figures = &node.anti_entropy.metrics;
     let counters = [
         (
             "anti_entropy_leaves_differing",
-            "Leaves that were not the same on both sides, in comparisons that this node led.",
+            "Leaves and written rows that had to be compared row by row, in sessions that this node has led.",
             value(&figures.leaves_differing),
         ),
-        ("anti_entropy_row_bytes", "What those rows took.", value(&figures.row_bytes)),
+        ("anti_entropy_row_bytes", "Size of the rows that repair has sent and received.", value(&figures.row_bytes)),
         (
             "stream_received_bytes",
-            "Data of ranges that this node has become a replica of.",
+            "Data streamed to this node, for ranges of which it has become a replica.",
             value(&figures.stream_bytes_received),
         ),
-        ("stream_sent_bytes", "The same, sent to other nodes.", value(&figures.stream_bytes_sent)),
+        ("stream_sent_bytes", "Data streamed from this node to new replicas.", value(&figures.stream_bytes_sent)),
         (
             "stream_spliced_bytes",
-            "The received data that was stored as compressed blocks, without being decoded.",
+            "Data streamed to this node that was stored without being decoded.",
             node.anti_entropy.spliced_bytes(),
         ),
-        ("anti_entropy_rows_hashed", "Rows that repair has read and hashed.", value(&figures.rows_hashed)),
+        (
+            "anti_entropy_rows_hashed",
+            "Rows that repair has read, to hash, compare or send them.",
+            value(&figures.rows_hashed),
+        ),
         ("anti_entropy_leaves_hashed", "Leaves that were hashed.", value(&figures.leaves_hashed)),
         (
             "anti_entropy_rows_verified",
-            "Rows that were hashed again without reason, by scrubs too.",
+            "Rows that were hashed again by a scrub or by `starling admin repair --verify`.",
             value(&figures.rows_verified),
         ),
         (
             "anti_entropy_leaves_altered",
-            "Leaves whose data had changed without a write.",
+            "Leaves whose data had changed without a write. If this is above 0, this node's disk or memory \
+             corrupts data: replace it.",
             value(&figures.leaves_altered),
         ),
         (
             "anti_entropy_leaves_unreadable",
-            "Leaves whose data could not be read when they were verified.",
+            "Leaves that a scrub or `--verify` could not read. If this is above 0, replace this node's disk or \
+             memory.",
             value(&figures.leaves_unreadable),
         ),
         (
             "anti_entropy_marks",
-            "Journal entries and dirty marks that writes have added.",
+            "Journal entries that writes have added. In a table without a journal, leaves that writes have marked \
+             as dirty.",
             store.trees().tree_stats().marks,
         ),
-        ("anti_entropy_messages_dropped", "Messages of other replicas that found no room.", value(&figures.dropped)),
+        (
+            "anti_entropy_messages_dropped",
+            "Repair messages from other replicas that were dropped because the queue was full. The other replicas \
+             send them again.",
+            value(&figures.dropped),
+        ),
     ];
     for (name, help, count) in counters {
         page.counter(name, help, count)?;
     }
-    write_tables(page, node)?;
-    write_state(page, node, store)
+    Ok(())
 }
 
 /// What it has taken, and how far it is.
 fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
     let (figures, status) = (&node.anti_entropy.metrics, node.anti_entropy.status());
     let busy_s = value(&figures.busy_us) as f64 / 1e6;
-    page.gauge("anti_entropy_busy_seconds", "Time that this node has spent on it since its start.", busy_s)?;
+    page.gauge(
+        "anti_entropy_busy_seconds",
+        "Elapsed time that this node has spent on repair since it started.",
+        busy_s,
+    )?;
     let cpu_s = value(&figures.cpu_us) as f64 / 1e6;
-    page.counter("anti_entropy_cpu_seconds", "Time of a processor that it took.", cpu_s)?;
+    page.counter("anti_entropy_cpu_seconds", "CPU time spent on repair.", cpu_s)?;
     page.gauge(
         "anti_entropy_settled_seconds",
-        "Repair watermark, since 1970: replicas have exchanged the writes that they had by then. 0: not known yet.",
+        "The repair watermark of all tables together, as a Unix time. 0 means not known yet. If it is days \
+         old, a replica is down.",
         node.settled_s(),
     )?;
     page.gauge(
         "stream_changed_keys_bytes",
-        "Memory for the keys that are written while their ranges are copied from this node.",
+        "Memory that tracks the keys written to a range while this node streams it, up to 64 MiB. Further \
+         keys go to the disk.",
         store.range_transfers().changed_keys_bytes() as u64,
     )?;
     page.gauge(
         "stream_cpu_share_ratio",
-        "The share of one core that streaming may use while this node serves requests.",
+        "The share of one core that streaming may use while this node serves requests, from 0 to 1. It is 1 \
+         unless you have set `streaming_cpu_percent`.",
         value(&figures.stream_share_percent) as f64 / 100.0,
     )?;
     let tables = node.cluster_state().map(|cluster| Vec::from_iter(cluster.stored_tables().map(|table| table.table)));
@@ -107,13 +134,18 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
     let journal_bytes: u64 = journals.map(|offsets| offsets.end - offsets.start).sum();
     page.gauge(
         "anti_entropy_journal_bytes",
-        "Size of the lists of recent writes that repair compares.",
+        "Size of all journals. It grows while a replica is down, up to a limit.",
         journal_bytes,
     )?;
-    page.gauge("anti_entropy_due", "Comparisons that this node leads and that are due.", status.due as u64)?;
+    page.gauge(
+        "anti_entropy_due",
+        "Repair sessions that are due and that this node leads. If this stays high, a round of repairs takes \
+         longer than `anti_entropy_interval`. Raise that setting or `anti_entropy_cpu_percent`.",
+        status.due as u64,
+    )?;
     page.gauge(
         "anti_entropy_known_leaves",
-        "Leaves that writes know of, in memory.",
+        "Leaves whose boundaries are cached in memory.",
         store.trees().tree_stats().known_leaves,
     )
 }
@@ -130,15 +162,20 @@ fn write_tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         })
     };
     let rows = |range: &RangeInSync| range.rows_sent + range.rows_received;
-    page.counters("anti_entropy_table_rows", "Rows that one of two replicas lacked, by table.", each(rows))?;
-    page.counters("anti_entropy_table_row_bytes", "What those rows took.", each(|range| range.row_bytes))?;
+    page.counters("anti_entropy_table_rows", "Rows that repair has sent and received, by table.", each(rows))?;
+    page.counters(
+        "anti_entropy_table_row_bytes",
+        "Size of the rows that repair has sent and received, by table.",
+        each(|range| range.row_bytes),
+    )?;
     let cpu = each(|range| range.cpu_us).map(|(labels, cpu_us)| (labels, cpu_us as f64 / 1e6));
-    page.counters("anti_entropy_table_cpu_seconds", "Time of a processor that each table took.", cpu)?;
+    page.counters("anti_entropy_table_cpu_seconds", "CPU time spent on repair, by table.", cpu)?;
     let level = tables.iter().map(|((keyspace, table), ranges)| {
         let oldest_ms = ranges.iter().map(|range| range.level_at_ms.unwrap_or_default()).min().unwrap_or_default();
         ([("keyspace", keyspace.as_str()), ("table", table.as_str())], oldest_ms as f64 / 1e3)
     });
-    let help = "When all replicas of each of this node's ranges were equal last, since 1970. 0: not yet.";
+    let help = "When all replicas of all of this node's ranges were last in sync, as a Unix time. 0 means not yet. \
+                If that was days ago, a replica is down, or `starling admin repair status` shows the reason.";
     page.gauges("anti_entropy_table_last_in_sync_seconds", help, level)?;
     let cluster = node.cluster_state();
     let watermarks = cluster.iter().flat_map(|cluster| cluster.user_tables()).map(|table| {
@@ -147,8 +184,8 @@ fn write_tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
             node.table_watermark_s(table.table.id),
         )
     });
-    let help =
-        "Repair watermark, since 1970: the table's replicas have exchanged what they had by then. 0: not known yet.";
+    let help = "The table's repair watermark, as a Unix time. Tombstones are kept until they are `gc_grace_seconds` \
+                older than the watermark.";
     page.gauges("anti_entropy_table_watermark_seconds", help, watermarks)
 }
 

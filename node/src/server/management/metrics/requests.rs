@@ -14,40 +14,82 @@ const NO_LEVEL: &str = "none";
 
 pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let figures = node.metrics();
-    page.counters("requests", "Client requests that have ended.", ended(figures))?;
+    page.counters("requests", "Completed client requests.", ended(figures))?;
     page.durations(
         "request_duration_seconds",
-        "From the arrival of a request to its answer, whatever the outcome.",
+        "Time from a request's arrival to its response. The buckets range from 50 microseconds to 30 s.",
         OperationKind::ALL
             .into_iter()
             .map(|operation| ([("operation", operation.name())], figures.durations(operation))),
     )?;
     for (name, help, locality) in [
-        ("requests_local", "Requests for one partition that arrived at a replica of it.", Locality::Local),
-        ("requests_remote", "Requests for one partition that arrived at another node.", Locality::Remote),
-        ("requests_several", "Requests for more than one partition, wherever they arrived.", Locality::Several),
+        (
+            "requests_local",
+            "Single-partition requests whose coordinator was a replica of the partition.",
+            Locality::Local,
+        ),
+        (
+            "requests_remote",
+            "Single-partition requests whose coordinator was not a replica. If this rises for prepared \
+             statements, a client's load balancing is not token-aware or does not know this datacenter.",
+            Locality::Remote,
+        ),
+        ("requests_several", "Requests for more than one partition: scans, `IN` and batches.", Locality::Several),
     ] {
         page.counters(name, help, arrived(figures, locality))?;
     }
+    write_counters(page, figures)?;
+    let depths = node.depths();
+    page.bounded(
+        "operations_under_way",
+        "Operations in flight at this coordinator. The limit is divided among its shards, and a full shard \
+         refuses requests.",
+        depths.operations,
+    )?;
+    page.gauge("timers", "Pending timers. Each operation in flight has a few.", depths.timers)?;
+    page.bounded("prepared_statements", "Prepared statements in the cache.", depths.prepared)?;
+    page.bounded(
+        "prepared_statements_bytes",
+        "Memory of the cached statements. The limit is `prepared_statements_cache_size`.",
+        depths.prepared_bytes,
+    )?;
+    page.counter(
+        "prepared_statements_evicted",
+        "Statements evicted from the full cache. If this rises, a client prepares statements with literal \
+         values and should use bind markers.",
+        depths.prepared_evicted,
+    )?;
+    page.bounded(
+        "changes_waiting",
+        "Schema and membership changes queued at this node. At the limit, further changes are refused.",
+        depths.changes,
+    )
+}
+
+fn write_counters(page: &mut Page<'_>, figures: &RequestMetrics) -> fmt::Result {
     let counters = [
-        ("speculative_reads", "Replicas asked in addition because another was slow.", &figures.speculative_reads),
-        ("read_repairs", "Reads whose replicas disagreed and were repaired.", &figures.read_repairs),
-        ("overloaded", "Operations refused because too many were under way.", &figures.overloaded),
+        (
+            "speculative_reads",
+            "Reads that were sent to an additional replica because a replica was slow. If this rises, look for \
+             the slow node.",
+            &figures.speculative_reads,
+        ),
+        (
+            "read_repairs",
+            "Reads whose replicas disagreed. If this rises although no node was down, messages are being dropped.",
+            &figures.read_repairs,
+        ),
+        (
+            "overloaded",
+            "Requests refused because too many operations were in flight. If this rises, replicas are slow or \
+             clients send too much.",
+            &figures.overloaded,
+        ),
     ];
     for (name, help, value) in counters {
         page.counter(name, help, value.load(Ordering::Relaxed))?;
     }
-    let depths = node.depths();
-    page.bounded("operations_under_way", "Operations that this node coordinates now.", depths.operations)?;
-    page.gauge("timers", "Deadlines that are remembered: a few for each operation under way.", depths.timers)?;
-    page.bounded("prepared_statements", "Prepared statements that are kept.", depths.prepared)?;
-    page.bounded("prepared_statements_bytes", "What they take, about: bytes.", depths.prepared_bytes)?;
-    page.counter(
-        "prepared_statements_evicted",
-        "Prepared statements dropped in favour of others.",
-        depths.prepared_evicted,
-    )?;
-    page.bounded("changes_waiting", "Changes of schema or membership that wait for their turn.", depths.changes)
+    Ok(())
 }
 
 type EndedLabels = [(&'static str, &'static str); 3];

@@ -12,14 +12,21 @@ use super::page::Page;
 type Gauge<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 const OF_STREAMS: [Gauge<StreamStatus>; 5] = [
-    ("stream_lag_seconds", "How far the stream's complete_until is behind this node's clock.", |stream| stream.lag_s),
+    (
+        "stream_lag_seconds",
+        "How far the stream's `complete_until` is behind this node's clock. Up to 10 seconds are usual for an \
+         idle table.",
+        |stream| stream.lag_s,
+    ),
     ("stream_retention_seconds", "How long the stream keeps a change.", |stream| stream.retention_s),
     ("stream_outbox_bytes", "Size of this node's captured writes that are not published yet.", |stream| {
         stream.outbox_bytes
     }),
-    ("stream_outbox_usage_percent", "That size as a share of cdc_outbox_size. At 100 writes are refused.", |stream| {
-        100 * stream.outbox_bytes / stream.outbox_bytes_max.max(1)
-    }),
+    (
+        "stream_outbox_usage_percent",
+        "Size of the outbox as a share of `cdc_outbox_size`. At 100, writes to the table are refused.",
+        |stream| 100 * stream.outbox_bytes / stream.outbox_bytes_max.max(1),
+    ),
     ("stream_outbox_age_seconds", "Age of this node's oldest captured write that is not published yet.", |stream| {
         stream.outbox_age_s
     }),
@@ -53,8 +60,8 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     }
     let metrics = node.streams.metrics();
     let counters = [
-        ("stream_changes_published", "Changes that this node has appended to the log of a stream.", &metrics.published),
-        ("stream_appends", "This node's successful appends to the log of a stream.", &metrics.appends),
+        ("stream_changes_published", "Changes that this node has appended to a stream.", &metrics.published),
+        ("stream_appends", "This node's successful appends to a stream.", &metrics.appends),
         (
             "stream_appends_failed",
             "This node's appends that have failed, or have lost to another publisher.",
@@ -76,7 +83,8 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     }
     page.bounded(
         "stream_pulls_waiting",
-        "Requests for outbox entries that wait at this node.",
+        "Requests for outbox entries that wait at this node. At the limit further requests are dropped, and \
+         are sent again.",
         node.streams.pulls_waiting(),
     )
 }

@@ -20,15 +20,12 @@ pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
         .map(|table| (labels(table), reports.survey.of(table), statistics.statements.table(table.table.id)))
         .collect();
     let gauges = [
-        ("table_disk_bytes", "Size of a table's files on this node."),
-        ("table_rows", "Live rows of a table on this node, as last measured."),
-        ("table_tombstones", "Tombstones of a table on this node, as last measured."),
-        ("table_largest_partition_bytes", "Size of a table's largest partition on this node, as last measured."),
-        ("table_data_bytes", "Size of a table's keys and values on this node before compression, as last measured."),
-        (
-            "table_expired_bytes",
-            "The part of a table's keys and values on this node that has expired, as last measured.",
-        ),
+        ("table_disk_bytes", "Size of the table's part of this node's data files."),
+        ("table_rows", "Live rows on this node, as last measured."),
+        ("table_tombstones", "Tombstones on this node, as last measured."),
+        ("table_largest_partition_bytes", "Size of the largest partition on this node, as last measured."),
+        ("table_data_bytes", "Uncompressed size of the table on this node, as last measured."),
+        ("table_expired_bytes", "The expired part of `starling_table_data_bytes`."),
     ];
     for (place, (name, help)) in gauges.into_iter().enumerate() {
         let values = tables.iter().map(|(labels, found, _)| {
@@ -51,7 +48,7 @@ pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
         .iter()
         .flat_map(|cluster| cluster.tables_and_views())
         .map(|table| (labels(table), reports.world.store.window_count(table.table).0 as u64));
-    page.gauges("table_windows", "Time windows of a table on this node.", windows)?;
+    page.gauges("table_windows", "The table's time windows on this node, at most 192.", windows)?;
     let by_operation = tables.iter().flat_map(|([keyspace, table], _, counters)| {
         [("read", &counters.reads), ("write", &counters.writes)].map(|(operation, durations)| {
             ([keyspace.clone(), table.clone(), ("operation", operation.to_owned())], durations.values())
@@ -59,9 +56,14 @@ pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
     });
     let by_operation: Vec<_> = by_operation.collect();
     let counts = by_operation.iter().map(|(labels, durations)| (labels.clone(), durations.count()));
-    page.counters("table_requests", "Requests for a table that this node has coordinated.", counts)?;
+    page.counters("table_requests", "Reads and writes that this node has coordinated.", counts)?;
     let seconds = by_operation.iter().map(|(labels, durations)| (labels.clone(), durations.sum_us as f64 / 1e6));
-    page.counters("table_request_seconds", "Sum of the durations of those requests.", seconds)?;
+    page.counters(
+        "table_request_seconds",
+        "Total duration of the reads and writes that this node has coordinated. To get the mean latency, \
+         divide the rate of this metric by the rate of `starling_table_requests_total`.",
+        seconds,
+    )?;
     write_diagnosis(page, reports)
 }
 
@@ -69,12 +71,26 @@ fn write_diagnosis(page: &mut Page<'_>, Reports { node, world, .. }: &Reports) -
     let (statistics, spans) = (node.statistics(), &world.spans.counts);
     page.counter(
         "slow_requests",
-        "Requests that took longer than slow_query_log_timeout.",
+        "Requests that took longer than `slow_query_log_timeout`.",
         statistics.slow_request_count(),
     )?;
-    page.bounded("statement_fingerprints", "Statements that have counters.", statistics.statements.depth())?;
-    page.bounded("traces_running", "Traced requests in progress.", node.traces().depth())?;
-    page.bounded("spans_waiting", "Spans that wait to be sent to otlp_endpoint.", world.spans.depth())?;
+    page.bounded(
+        "statement_fingerprints",
+        "Distinct statements that this node tracks for `starling admin statements`. Statements that differ \
+         only in their values count as one. At the limit, the node stops tracking the statements that have \
+         taken the least total time.",
+        statistics.statements.depth(),
+    )?;
+    page.bounded(
+        "traces_running",
+        "Traced requests in flight. At the limit, further requests run without a trace.",
+        node.traces().depth(),
+    )?;
+    page.bounded(
+        "spans_waiting",
+        "Spans that wait to be sent to `otlp_endpoint`. At the limit, further spans are dropped.",
+        world.spans.depth(),
+    )?;
     let counters = [
         ("tombstone_warnings", "Reads whose client was warned of many tombstones.", &statistics.tombstone_warnings),
         (
@@ -84,16 +100,21 @@ fn write_diagnosis(page: &mut Page<'_>, Reports { node, world, .. }: &Reports) -
         ),
         (
             "statements_untracked",
-            "New statements that found no room for their counters.",
+            "Executions of new statements that arrived while `starling_statement_fingerprints` was at its limit, \
+             and may be missing from `starling admin statements`.",
             &statistics.statements.untracked,
         ),
         (
             "traces_refused",
-            "Requests that ran without their trace, because too many were traced.",
+            "Requests that ran without a trace because `starling_traces_running` was at its limit.",
             &node.traces().refused,
         ),
-        ("spans_exported", "Spans that otlp_endpoint has accepted.", &spans.exported),
-        ("spans_dropped", "Spans that found the queue full, or that otlp_endpoint did not accept.", &spans.dropped),
+        ("spans_exported", "Spans that the collector has accepted.", &spans.exported),
+        (
+            "spans_dropped",
+            "Spans dropped because the queue was full or the collector did not accept them.",
+            &spans.dropped,
+        ),
     ];
     counters.into_iter().try_for_each(|(name, help, counter)| page.counter(name, help, counter.load(Ordering::Relaxed)))
 }
