@@ -17,11 +17,13 @@ export CARGO_TERM_COLOR ?= never
 unexport STARLING_PROFILE
 
 CARGO := cargo
+# A node looks for the manual in share/starling/manual beside the directory of its binary.
+BOOK := $(CARGO_TARGET_DIR)/share/starling/manual
 # The commit that `make semver` compares with.
 RELEASE = $(firstword $(shell tail -n 1 .ci/releases.txt))
 
 .PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build dist perf setup-build setup-test deny
-.PHONY: setup-lint setup-all setup-semver semver released-items test-slow test-ecosystem test-instructions record-seeds
+.PHONY: book setup-book setup-lint setup-all setup-semver semver released-items test-slow test-ecosystem test-instructions record-seeds
 
 help:
 	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
@@ -35,6 +37,7 @@ help:
 	@echo 'make released-items     check that the crates keep the released Rust items, and that only the driver offers more'
 	@echo 'make semver  the same, and cargo-semver-checks against the last release'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
+	@echo 'make book    the manual with a search, in $(BOOK); the nodes that you build serve it'
 	@echo 'make dist    an archive and a Debian package with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
 	@echo 'make perf    an optimised binary that rebuilds quickly, for experiments: $(CARGO_TARGET_DIR)/perf/starling'
 	@echo 'make check   formatting and lints only'
@@ -48,13 +51,16 @@ env:
 	@printf 'export CARGO_BUILD_JOBS=%q\n' "$$CARGO_BUILD_JOBS"
 	@.ci/programs env
 
-setup-build setup-test setup-lint setup-all setup-semver:
+setup-build setup-book setup-test setup-lint setup-all setup-semver:
 	@.ci/setup $(@:setup-%=%)
 
 build: setup-build
 	$(CARGO) build --release --locked --bin starling
 
-dist: setup-build
+book: setup-book
+	@deploy/book/build "$(BOOK)"
+
+dist: setup-build setup-book
 	$(CARGO) build --profile dist --locked --bin starling
 	deploy/package/build "$(CARGO_TARGET_DIR)/dist/starling" "$(CARGO_TARGET_DIR)/packages"
 

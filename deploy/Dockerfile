@@ -8,7 +8,7 @@ ARG BUILD_BASE=docker.io/library/rust:1.95-bookworm
 ARG RUNTIME_BASE=gcr.io/distroless/cc-debian12
 
 FROM ${BUILD_BASE} AS build
-RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev busybox-static && rm -rf /var/lib/apt/lists/*
+RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev busybox-static make python3 && rm -rf /var/lib/apt/lists/*
 # The optimised build merges its profiles with llvm-profdata.
 ARG BUILD=optimized
 RUN [ "$BUILD" != optimized ] || rustup component add llvm-tools
@@ -23,6 +23,9 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
         *) echo "BUILD must be optimized or plain, not $BUILD" >&2; exit 1 ;; \
     esac \
     && mkdir /image/empty
+# The first build compiles mdBook into the cache.
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/target \
+    make book CARGO_TARGET_DIR=/target BUILD_TOOLS_DIR=/target/tools BOOK=/image/manual
 
 FROM ${RUNTIME_BASE}
 ARG VERSION=0.1.6
@@ -33,6 +36,7 @@ LABEL org.opencontainers.image.title="Starling" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 COPY --from=build /image/starling /usr/local/bin/starling
+COPY --from=build /image/manual /usr/local/share/starling/manual
 # The shell that runs `keys_command`. Tools such as cat and wget are built into it.
 COPY --from=build /bin/busybox /bin/sh
 COPY --from=build /usr/share/doc/busybox-static/copyright /usr/share/doc/busybox-static/copyright

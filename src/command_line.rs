@@ -81,7 +81,7 @@ mod tests {
             command.get_subcommands_mut().for_each(check);
         }
         check(&mut built());
-        assert_eq!(plain(&"see [`a` b](c.md#d) and [e](f), [g]".into()), "see a b and e, [g]");
+        assert_eq!(plain(&"see [`a` b](admin.md#over-http) and [e](f), [g]".into()), "see a b and e, [g]");
     }
 
     fn describe_arguments(command: &Command, is_shown: impl Fn(&Arg) -> bool, out: &mut String) {
@@ -97,13 +97,18 @@ mod tests {
                     argument.get_default_values().iter().map(|value| format!(" Default: `{}`.", value.display())),
                 );
             }
-            let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+            // A browser would take a placeholder in angle brackets for a tag.
+            let help = argument.get_help().map(ToString::to_string).unwrap_or_default().replace('<', "\\<");
             writeln!(out, "- {short}`{argument}`: {}.{notes}", help.trim_end_matches('.')).unwrap();
         }
     }
 
+    fn listed(parent: &Command) -> impl Iterator<Item = &Command> {
+        parent.get_subcommands().filter(|verb| !verb.is_hide_set() && verb.get_name() != "help")
+    }
+
     fn describe_verbs(parent: &Command, prefix: &str, out: &mut String) {
-        for verb in parent.get_subcommands().filter(|verb| !verb.is_hide_set() && verb.get_name() != "help") {
+        for verb in listed(parent) {
             let (name, about) = (format!("{prefix}{}", verb.get_name()), verb.get_about().unwrap().to_string());
             let aliases: String = verb.get_all_aliases().map(|alias| format!(" Also spelled `{alias}`.")).collect();
             writeln!(out, "\n### {name}\n\n{}.{aliases}\n", about.trim_end_matches('.')).unwrap();
@@ -112,24 +117,48 @@ mod tests {
         }
     }
 
-    /// `STARLING_BLESS=1` writes the page.
+    /// Compares a page with this text, or writes the page if `STARLING_BLESS` is set.
+    fn check_page(name: &str, text: &str) {
+        let note = "Generated from the help texts. `STARLING_BLESS=1 cargo t --bin starling manual` rewrites it.";
+        let page = format!("<!-- {note} -->\n{}", text.replace("\n\n\n", "\n\n"));
+        let path = format!("{}/docs/manual/{name}", std::env::var("CARGO_MANIFEST_DIR").unwrap());
+        if std::env::var_os("STARLING_BLESS").is_some() {
+            std::fs::write(&path, &page).unwrap();
+        }
+        assert!(
+            std::fs::read_to_string(path).unwrap() == page,
+            "{name} is outdated: run this test with STARLING_BLESS=1"
+        );
+    }
+
     #[test]
     fn the_reference_in_the_manual_is_current() {
         let command = built();
         let admin = command.find_subcommand("admin").unwrap();
         let mut page =
-            "# Reference of `starling admin`\n\nThis page is generated from the code. [Operating a cluster](admin.md) \
-                        explains how the commands are used.\n\n## Options of all commands\n\n"
+            "# Reference of `starling admin`\n\n[Operating a cluster](admin.md) explains how the commands are \
+                        used.\n\n## Options of all commands\n\n"
                 .to_owned();
         describe_arguments(admin, |_| true, &mut page);
         page += "\n## Commands\n";
         describe_verbs(admin, "", &mut page);
         page += "\n## Verbs of nodetool that Starling does not have\n\nEach prints one line with the text below.\n\n";
-        let page = (page + &nodetool::manual_table()).replace("\n\n\n", "\n\n");
-        let path = &(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/docs/manual/admin-reference.md");
-        if std::env::var_os("STARLING_BLESS").is_some() {
-            std::fs::write(path, &page).unwrap();
+        check_page("admin-reference.md", &(page + &nodetool::manual_table()));
+    }
+
+    #[test]
+    fn the_commands_in_the_manual_are_current() {
+        let mut page = "# Commands\n\nOne binary has all these commands. `--help` prints the same texts.\n".to_owned();
+        for command in listed(&built()) {
+            let (name, about) = (format!("starling {}", command.get_name()), command.get_about().unwrap().to_string());
+            writeln!(page, "\n## {name}\n\n{}.\n", about.trim_end_matches('.')).unwrap();
+            if command.get_name() == "admin" {
+                page += "Its commands and flags have [their own page](admin-reference.md).\n";
+            } else {
+                describe_arguments(command, |_| true, &mut page);
+                describe_verbs(command, &format!("{name} "), &mut page);
+            }
         }
-        assert!(std::fs::read_to_string(path).unwrap() == page, "run this test with STARLING_BLESS=1");
+        check_page("commands.md", &page);
     }
 }

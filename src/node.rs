@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use starling_node::settings::{Configuration, Flags, Setting, Settings};
@@ -22,7 +22,8 @@ pub struct NodeArguments {
 impl NodeArguments {
     /// Runs the node until it is stopped.
     pub fn run(&self) -> Result<()> {
-        let (configuration, remarks) = Configuration::load(self.config.as_deref(), &self.flags)?;
+        let (configuration, remarks) = Configuration::load(self.config.as_deref(), &self.flags)
+            .map_err(|error| anyhow!("{error:#}\nSee settings.md in the manual."))?;
         let settings = configuration.settings();
         if settings.memory_limit.is_some_and(|limit| limit.bytes < TIGHT_MEMORY_BYTES) {
             starling_allocator::return_freed_memory_soon().context("cannot configure jemalloc")?;

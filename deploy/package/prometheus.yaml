@@ -1,4 +1,4 @@
-# A Prometheus configuration for a cluster with TLS and logins. The manual's metrics.md says how to create the role.
+# A Prometheus configuration for a cluster with TLS and logins. The manual's monitoring.md says how to create the role.
 # Copy alerts.yaml, the cluster's ca.crt and a file with the role's password into the directory of this file.
 rule_files: [alerts.yaml]
 scrape_configs:

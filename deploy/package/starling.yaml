@@ -1,4 +1,4 @@
-# Settings of this Starling node. `man starling-node` lists the most common settings, and the manual's node.md lists all.
+# Settings of this Starling node. `man starling-node` lists the most common settings, and the manual's settings.md lists all.
 # As it is, this file runs a single node that only programs on this machine can reach.
 data_file_directories: [/var/lib/starling]
 

@@ -169,7 +169,10 @@ fn with_remedy(status: u16, error: &str) -> String {
             format!("{error}\nCheck the role's name, and the password in STARLING_PASSWORD, -p or the profile.")
         }
         403 if error.contains("permission on <all mbeans>") => {
-            format!("{error}\nUse a superuser, or let a superuser grant this role that permission on ALL MBEANS.")
+            format!(
+                "{error}\nUse a superuser, or let a superuser grant this role that permission on ALL MBEANS. \
+                 See security.md#the-admin-api in the manual."
+            )
         }
         _ => error.to_owned(),
     }

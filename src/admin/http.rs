@@ -22,9 +22,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 /// What to do if nothing listens at the address.
 const UNANSWERED_ADVICE: &str = "If the node is running, pass its admin_address with --host, or pass --profile FILE. With \
-                                 admin_on_loopback: true, a node also listens on 127.0.0.1.";
+                                 admin_on_loopback: true, a node also listens on 127.0.0.1. See admin.md in the manual.";
 const TLS_ADVICE: &str = "Nothing was done. Check that the node is running with TLS, and that --tls-authority names the CA \
-                          that has signed its certificate.";
+                          that has signed its certificate. See security.md#the-admin-api in the manual.";
 const INTERRUPTED_ADVICE: &str = "Check that the node is running, and see in its log what it has done.";
 
 /// A complete response.

@@ -113,7 +113,8 @@ impl SettingsFile {
     }
 
     pub fn text(&self) -> Result<String> {
-        let mut text = format!("# Settings of the Starling node {}. The manual's node.md lists all.\n", self.address);
+        let mut text =
+            format!("# Settings of the Starling node {}. The manual's settings.md lists all.\n", self.address);
         for (name, value) in self.values.iter().filter(|(_, value)| !value.is_null()) {
             text += &serde_saphyr::to_string(&json!({ name: value }))?;
         }

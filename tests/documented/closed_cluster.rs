@@ -188,10 +188,10 @@ fn answers_on_the_node(machine: &Machine) {
 
 /// The role of the manual reads the metrics as the packaged job does: over TLS, with a password.
 fn admits_prometheus(operator: &Operator) {
-    let page = manual::page("metrics.md");
+    let page = manual::page("monitoring.md");
     let job = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     assert!(include_str!("../../deploy/package/prometheus.yaml").ends_with(job));
-    operator.run(&format!("starling shell <<'EOF'\n{}\nEOF", blocks(page)[0]));
+    operator.run(&format!("starling shell <<'EOF'\n{}\nEOF", manual::blocks(page)[0].code));
     let request = "printf 'GET /metrics HTTP/1.0\\r\\nAuthorization: Basic %s\\r\\n\\r\\n' $(printf 'prometheus:a long one' | base64)";
     let client =
         "openssl s_client -quiet -verify_return_error -verify_ip 10.0.0.2 -CAfile cluster/ca.crt 10.0.0.2:9180";

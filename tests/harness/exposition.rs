@@ -13,6 +13,7 @@ type Labels = BTreeMap<String, String>;
 pub struct Exposition {
     samples: BTreeMap<(String, Labels), f64>,
     types: BTreeMap<String, String>,
+    helps: BTreeMap<String, String>,
 }
 
 impl Exposition {
@@ -47,6 +48,18 @@ impl Exposition {
         &self.types
     }
 
+    /// The help text of a family.
+    pub fn help(&self, family: &str) -> &str {
+        &self.helps[family]
+    }
+
+    /// The names of a family's labels; `None` if it has no sample.
+    pub fn label_names(&self, family: &str) -> Option<Vec<&str>> {
+        let suffix = suffixes(&self.types[family]).last().unwrap();
+        let ((_, labels), _) = self.samples.iter().find(|((name, _), _)| name.strip_prefix(family) == Some(*suffix))?;
+        Some(labels.keys().map(String::as_str).collect())
+    }
+
     /// The names of all samples.
     pub fn names(&self) -> BTreeSet<&str> {
         self.samples.keys().map(|(name, _)| name.as_str()).collect()
@@ -56,11 +69,10 @@ impl Exposition {
     pub fn parse(text: &str) -> Result<Exposition, String> {
         let body = text.strip_suffix("# EOF\n").ok_or("it does not end in # EOF")?;
         let mut page = Exposition::default();
-        let mut helped = BTreeSet::new();
         let mut current: Option<String> = None;
         for line in body.lines() {
             let read = match line.strip_prefix("# ") {
-                Some(rest) => page.comment(rest, &mut helped).map(|family| current = Some(family)),
+                Some(rest) => page.comment(rest).map(|family| current = Some(family)),
                 None => page.sample(line, current.as_deref()),
             };
             read.map_err(|error| format!("{error}: {line}"))?;
@@ -70,7 +82,7 @@ impl Exposition {
     }
 
     /// Parses a HELP or TYPE line, in this order, and returns the name of its metric family.
-    fn comment(&mut self, rest: &str, helped: &mut BTreeSet<String>) -> Result<String, String> {
+    fn comment(&mut self, rest: &str) -> Result<String, String> {
         let mut words = rest.splitn(3, ' ');
         let (Some(kind), Some(name), Some(what)) = (words.next(), words.next(), words.next()) else {
             return Err("neither HELP nor TYPE".into());
@@ -80,8 +92,12 @@ impl Exposition {
         }
         match kind {
             "HELP" if what.is_empty() => Err("no help".into()),
-            "HELP" => helped.insert(name.to_owned()).then(|| name.to_owned()).ok_or("a family comes twice".into()),
-            "TYPE" if !helped.contains(name) => Err("TYPE before HELP".into()),
+            "HELP" if what.contains(['"', '\\']) => Err("a help that the encoder should have escaped".into()),
+            "HELP" => match self.helps.insert(name.to_owned(), what.to_owned()) {
+                None => Ok(name.to_owned()),
+                Some(_) => Err("a family comes twice".into()),
+            },
+            "TYPE" if !self.helps.contains_key(name) => Err("TYPE before HELP".into()),
             "TYPE" if !["counter", "gauge", "histogram", "info"].contains(&what) => Err("an unknown type".into()),
             "TYPE" => match self.types.insert(name.to_owned(), what.to_owned()) {
                 None => Ok(name.to_owned()),
@@ -97,13 +113,7 @@ impl Exposition {
         let end = line.find(['{', ' ']).ok_or("no value")?;
         let (name, rest) = line.split_at(end);
         let suffix = name.strip_prefix(family).ok_or("a sample of another family")?;
-        let suffixes: &[&str] = match kind {
-            "counter" => &["_total"],
-            "histogram" => &["_bucket", "_sum", "_count"],
-            "info" => &["_info"],
-            _ => &[""],
-        };
-        if !suffixes.contains(&suffix) {
+        if !suffixes(kind).contains(&suffix) {
             return Err(format!("a suffix that no {kind} has"));
         }
         let (labels, rest) = match rest.strip_prefix('{') {
@@ -143,6 +153,16 @@ impl Exposition {
             }
         }
         Ok(())
+    }
+}
+
+/// The endings of the samples' names in a family of this type.
+fn suffixes(kind: &str) -> &'static [&'static str] {
+    match kind {
+        "counter" => &["_total"],
+        "histogram" => &["_bucket", "_sum", "_count"],
+        "info" => &["_info"],
+        _ => &[""],
     }
 }
 

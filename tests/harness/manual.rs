@@ -29,3 +29,15 @@ pub fn blocks(page: &str) -> Vec<Block<'_>> {
     });
     blocks.collect()
 }
+
+/// Compares a generated page with `text`, or writes the page if `STARLING_BLESS` is set. `source` says what it is made of.
+pub fn check_generated(path: &str, source: &str, text: &str) {
+    let command = "STARLING_BLESS=1 cargo t --test processes metrics::generated::";
+    let wanted = format!("<!-- Generated from {source}. `{command}` rewrites it. -->\n{text}");
+    if std::env::var_os("STARLING_BLESS").is_some() {
+        std::fs::write(directory().join(path), &wanted).unwrap();
+    }
+    let present = page(path);
+    let lacking = wanted.lines().find(|line| !present.contains(line));
+    assert!(present == wanted, "{path} is outdated: run `{command}`. The first line that it lacks: {lacking:?}");
+}

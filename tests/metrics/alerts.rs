@@ -10,7 +10,7 @@ use super::page::BOUNDED;
 use super::{at, connect, first, make_table};
 use crate::harness::certificates::{Authority, For};
 use crate::harness::clock::WrongClock;
-use crate::harness::{Cluster, Exposition, Recording, admin_refused, http_get, manual, program, wait_until};
+use crate::harness::{Cluster, Exposition, Recording, admin_refused, http_get, program, wait_until};
 
 /// A recording of a cluster that is well.
 fn well(cluster: &Cluster, minutes_between: usize) -> Recording {
@@ -316,7 +316,7 @@ fn every_limit_is_watched() {
     assert_eq!(others, may_be_full);
 }
 
-/// Every alert is expected by a test, and explained in the manual.
+/// Every alert is expected by a test.
 #[test]
 fn every_alert_has_its_fault() {
     let rules = include_str!("../../deploy/kubernetes/starling/files/alerts.yaml");
@@ -327,7 +327,4 @@ fn every_alert_has_its_fault() {
     let untested: Vec<_> =
         alerts.iter().filter(|alert| !tests.iter().any(|test| test.contains(&format!("\"{alert}\"")))).collect();
     assert!(untested.is_empty(), "{untested:?}");
-    let manual = manual::page("metrics.md");
-    let unexplained: Vec<_> = alerts.iter().filter(|alert| !manual.contains(&format!("| `{alert}` |"))).collect();
-    assert!(unexplained.is_empty(), "{unexplained:?}");
 }

@@ -5,6 +5,7 @@ mod alerts;
 mod arrivals;
 mod counters;
 mod dashboard;
+mod generated;
 mod page;
 mod parser;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use starling_driver::{ConsistencyLevel, Value};
 
 use super::{at, connect, first, make_table};
-use crate::harness::{Cluster, Exposition, http_get, manual, wait_until};
+use crate::harness::{Cluster, Exposition, http_get, wait_until};
 
 /// Everything that has a bound: what it holds, and the bound as `NAME_limit`.
 pub const BOUNDED: &[&str] = &[
@@ -113,32 +113,4 @@ async fn every_queue_has_a_bound_and_is_within_it() {
     assert_eq!((page.value("starling_members"), page.value("starling_members_alive")), (Some(2.0), Some(2.0)));
     cluster.node(1).kill();
     wait_until("the death is seen", || Exposition::of(first(&cluster)).value("starling_members_alive") == Some(1.0));
-}
-
-/// Every metric of a page stands in the manual, and the manual has no others.
-#[test]
-fn the_manual_has_every_metric() {
-    let cluster = Cluster::of("metrics-manual", 1);
-    let page = Exposition::of(first(&cluster));
-    let manual = manual::page("metrics.md");
-    let documented: BTreeSet<&str> = manual
-        .split('`')
-        .filter(|word| word.starts_with("starling_") && !word.contains(['{', ' ', '(', '*']))
-        .collect();
-    let of_page: BTreeSet<String> = page
-        .families()
-        .iter()
-        .map(|(name, kind)| match kind.as_str() {
-            "counter" => format!("{name}_total"),
-            "info" => format!("{name}_info"),
-            _ => name.clone(),
-        })
-        .filter(|name| !name.ends_with("_limit"))
-        .collect();
-    let missing: Vec<&String> = of_page.iter().filter(|name| !documented.contains(name.as_str())).collect();
-    let unknown: Vec<&&str> = documented.iter().filter(|name| !of_page.contains(**name)).collect();
-    assert!(
-        missing.is_empty() && unknown.is_empty(),
-        "not in the manual: {missing:?}; only in the manual: {unknown:?}"
-    );
 }

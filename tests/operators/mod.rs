@@ -5,6 +5,7 @@ mod cluster_settings;
 mod derived_data;
 mod guardrails;
 mod health;
+mod manual;
 mod page;
 mod problems;
 mod service_levels;

@@ -5,10 +5,13 @@
 #![allow(clippy::unwrap_used)]
 
 mod advice;
+mod budgets;
 mod documents;
 mod floors;
 mod layers;
+mod manual;
 mod offers;
+mod routes;
 mod rules;
 mod scan;
 mod source;
@@ -23,6 +26,11 @@ use source::Source;
 
 fn root() -> PathBuf {
     Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../..").canonicalize().unwrap()
+}
+
+/// The text of a file, by its path from the root.
+fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 /// Every file of the project below `folder` whose name ends in one of `extensions`, as paths from the root.
@@ -82,7 +90,6 @@ fn modules_use_only_lower_floors() {
 
 #[test]
 fn only_the_driver_offers_new_items() {
-    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
     let members = layers::members(&read("Cargo.toml")).into_iter().filter(|member| !member.starts_with("tests/"));
     let library =
         |member: &str| layers::Manifest::parse(&read(&format!("{member}/Cargo.toml"))).package.replace('-', "_");
@@ -275,7 +282,6 @@ fn every_procedure_has_a_step_in_the_drill() {
 
 #[test]
 fn pages_show_examples_as_they_are() {
-    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
     let differs = rules::SHOWN.iter().filter(|(page, source)| !documents::shows(&read(page), &read(source)));
     let complaints: Vec<String> = differs.map(|(page, source)| format!("{page} does not show {source}")).collect();
     assert_none("examples", &complaints);

@@ -27,6 +27,10 @@ impl Document {
         document
     }
 
+    pub fn has_anchor(&self, anchor: &str) -> bool {
+        self.anchors.contains(anchor)
+    }
+
     fn read_line(&mut self, number: usize, line: &str) {
         let heading = line.trim_start_matches('#');
         if heading.len() < line.len() && heading.starts_with(' ') {
@@ -59,7 +63,7 @@ fn anchor(heading: &str) -> String {
 }
 
 /// The path that a link in `page` leads to, from the root.
-fn resolve(page: &str, link: &str) -> String {
+pub fn resolve(page: &str, link: &str) -> String {
     let mut parts: Vec<&str> = page.split('/').collect();
     parts.pop();
     for part in link.split('/') {
@@ -76,7 +80,7 @@ fn resolve(page: &str, link: &str) -> String {
 pub fn check_links(documents: &[Document], exists: impl Fn(&str) -> bool) -> Vec<String> {
     let pages: BTreeMap<&str, &Document> = documents.iter().map(|page| (page.path.as_str(), page)).collect();
     let mut complaints = Vec::new();
-    let mut linked = BTreeSet::from(["README.md".to_owned()]);
+    let mut linked = BTreeSet::from(["README.md", "docs/manual/SUMMARY.md"].map(str::to_owned));
     for document in documents {
         for (line, path, anchor) in document.inner_links() {
             let place = format!("{}:{line}", document.path);

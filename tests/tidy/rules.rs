@@ -488,3 +488,15 @@ pub const LONG_FILES: &[(&str, &str)] = &[];
 
 /// Pages with the source files that they show, so that what they show compiles and runs.
 pub const SHOWN: &[(&str, &str)] = &[("docs/manual/clients/rust-starling.md", "driver/examples/orders.rs")];
+
+/// The budgets of words, as `wc -w` counts them: for the parts in docs/manual/SUMMARY.md without their generated pages, for the
+/// other pages in `docs`, and for the README.
+pub const WORDS_MAX: [(&str, usize); 7] = [
+    ("Start", 3_000),
+    ("Concepts", 4_000),
+    ("Build", 12_000),
+    ("Operate", 10_000),
+    ("Reference", 16_000),
+    ("Internals", 30_000),
+    ("README", 550),
+];

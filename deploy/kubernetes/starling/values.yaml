@@ -17,7 +17,7 @@ clusterName: ""
 # It cannot be changed later.
 datacenter: datacenter1
 
-# Settings of docs/manual/node.md by their names, such as `max_hint_window: 6h`. A change causes a rolling restart.
+# Settings of docs/manual/settings.md by their names, such as `max_hint_window: 6h`. A change causes a rolling restart.
 # Services, probes and the network policy follow the settings for ports.
 settings: {}
 

@@ -40,12 +40,26 @@ type Shared = State<Arc<Backups>>;
 pub(super) fn routes(node: Arc<Node>, world: Arc<World>) -> (Router, Router) {
     let backups = Arc::new(Backups { restores: Restores::new(node.clone(), world.clone()), node, world });
     let public = Router::new()
+        // GET /v1/snapshots: The [snapshots](snapshots.md).
+        // POST /v1/snapshots?name=N&of=K.T,K&to=L: Takes a snapshot. `of` lists the tables and keyspaces, `to` is the
+        //   backup location, and `ttl=7d` lets the snapshot expire. `patience=S` limits the wait for a location that
+        //   does not respond (3 to 25 seconds).
         .route("/v1/snapshots", get(list).post(take))
+        // GET /v1/snapshots/progress?name=N: How far each node is with a snapshot.
         .route("/v1/snapshots/progress", get(progress))
+        // GET /v1/snapshots/check?name=N&keyspace=K: Whether a restore would accept the snapshot. It also takes
+        //   `patience`.
         .route("/v1/snapshots/check", get(check))
+        // POST /v1/snapshots/verify?folder=F: Verifies a backup, as `verify-snapshot` does. It also takes `name`.
         .route("/v1/snapshots/verify", post(verify))
+        // POST /v1/snapshots/drop?name=N: Drops a snapshot.
         .route("/v1/snapshots/drop", post(drop_snapshot))
+        // POST /v1/restore/abandon?keyspace=K&table=T: Gives up a restore that has failed.
         .route("/v1/restore/abandon", post(abandon_restore))
+        // GET /v1/restore: The progress of this node's last restore.
+        // POST /v1/restore?folder=F: Starts a restore from a backup's directory or URL. For a snapshot that the
+        //   cluster keeps, give `name=N` instead. `keyspace`, `table`, `into`, `until`, `undo`, `roles=true` and
+        //   `force=true` are the flags of `restore`.
         .route("/v1/restore", get(restore_progress).post(restore));
     let internal = Router::new()
         .route("/internal/snapshots", get(own_checkpoints))

@@ -19,8 +19,12 @@ use crate::server::platform::refused::Refused;
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()
+        // POST /v1/flush: Writes the memtables to disk.
         .route("/v1/flush", post(|state, query, headers| change(state, query, headers, flush)))
+        // POST /v1/compact?keyspace=K&table=T: Starts a compaction.
         .route("/v1/compact", post(|state, query, headers| change(state, query, headers, compact)))
+        // GET /v1/logging: The log levels.
+        // POST /v1/logging?target=MODULE&level=L: Sets a log level.
         .route(
             "/v1/logging",
             get(log_filter).post(|state, query, headers| change(state, query, headers, set_log_level)),

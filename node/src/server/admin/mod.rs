@@ -1,4 +1,6 @@
-//! The admin API: HTTP with health checks, metrics, the requests of `starling admin`, and the web page.
+//! The admin API: HTTP with health checks, metrics, the requests of `starling admin`, the web page and the manual.
+//!
+//! Each route has a comment of the form `METHOD /path?arguments: text`, from which docs/manual/routes.md is generated.
 
 mod access;
 mod backups;
@@ -6,6 +8,7 @@ mod cluster;
 mod connections;
 mod console;
 mod control;
+mod manual;
 pub(crate) mod node_source;
 mod operations;
 mod own_thread;
@@ -102,30 +105,7 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     let (node, world) = (&access.native.node, &access.native.world);
     let (backup_routes, internal_routes) = backups::routes(node.clone(), world.clone());
     let reports = Reports::of(world).context("the node has no reports")?;
-    let router = Router::new()
-        .route("/livez", get(|| async { crate::server::machine::process::supervision::liveness() }))
-        .route("/readyz", get(readyz))
-        .route("/metrics", get(metrics))
-        .route("/v1/status", get(status))
-        .route("/v1/ring", get(ring))
-        .route("/v1/transfers", get(transfers))
-        .route("/v1/indexes", get(indexes))
-        .route("/v1/hints", get(hints))
-        .route("/v1/drain", post(drain))
-        .route("/v1/repair", get(repair).post(begin_repair))
-        .route("/v1/repair/progress", get(repair_progress))
-        .route("/v1/level/accept_loss", post(accept_loss))
-        .route("/v1/clocks/accept", post(accept_clocks))
-        .route("/v1/encryption", get(encryption))
-        .route("/v1/cidr_groups", get(cidr_groups).post(set_cidr_group))
-        .route("/v1/audit/verify", get(verify_audit_log))
-        .route("/v1/log", get(log))
-        .route("/v1/log/recover", post(recover))
-        .route("/v1/log/readmit", post(readmit))
-        .route("/v1/members/remove", post(remove))
-        .route("/v1/members/leave", post(leave))
-        .route("/v1/members/stay", post(stay))
-        .with_state(source)
+    let router = routes(source)
         .merge(backup_routes)
         .merge(operations::routes(node.clone(), world.clone()))
         .merge(reports::routes(reports.clone()))
@@ -134,6 +114,9 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     tokio::spawn(relay::serve_calls(world.relay.clone(), node.clone(), router.clone().merge(internal_routes)));
     let router = router
         .merge(page::routes())
+        .merge(manual::routes())
+        // POST /v1/console: Runs a statement for the [web page](web-page.md). The body is JSON with `statement`,
+        //   `consistency` and `keyspace`.
         .merge(console::routes(reports))
         .layer(from_fn_with_state((world.relay.clone(), node.clone()), pass_on::pass_on))
         .layer(from_fn(page::refuse_rebinding))
@@ -143,6 +126,64 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
         crate::server::machine::process::supervision::spawn_essential("admin API", accepting);
     }
     Ok(())
+}
+
+fn routes(source: Source) -> Router {
+    Router::new()
+        // GET /livez: Answers 200 while the node is alive. It answers 503 if gossip has not run for a minute, or
+        //   while the node stops after a panic.
+        .route("/livez", get(|| async { crate::server::machine::process::supervision::liveness() }))
+        // GET /readyz: Answers 200 while the node serves clients, and otherwise 503 with the reason.
+        .route("/readyz", get(readyz))
+        // GET /metrics: The [metrics](metrics.md), as OpenMetrics text.
+        .route("/metrics", get(metrics))
+        // GET /v1/status: The nodes with their state, as `status` lists them.
+        .route("/v1/status", get(status))
+        // GET /v1/ring: The tokens of all nodes.
+        .route("/v1/ring", get(ring))
+        // GET /v1/transfers: The ranges that are being streamed to this node.
+        .route("/v1/transfers", get(transfers))
+        // GET /v1/indexes: How far this node has built each index.
+        .route("/v1/indexes", get(indexes))
+        // GET /v1/hints: The hints that this node stores for other replicas.
+        .route("/v1/hints", get(hints))
+        // POST /v1/drain: Stops serving clients, and writes what is in memory to disk.
+        .route("/v1/drain", post(drain))
+        // GET /v1/repair: The state of repair, as `repair status` shows it.
+        // POST /v1/repair?keyspace=K&table=T&verify=true: Starts a repair.
+        .route("/v1/repair", get(repair).post(begin_repair))
+        // GET /v1/repair/progress?since_us=N: The progress of the repair whose response had this `since_us`.
+        //   `repaired_bytes` has, by table id, the size of the rows that repair has sent or received since the node
+        //   started.
+        .route("/v1/repair/progress", get(repair_progress))
+        // POST /v1/level/accept_loss: Accepts [lost writes](healing.md#lost-commit-log-writes), as `accept-loss`
+        //   does.
+        .route("/v1/level/accept_loss", post(accept_loss))
+        // POST /v1/clocks/accept: Accepts the [clocks](clocks.md), as `accept-clocks` does.
+        .route("/v1/clocks/accept", post(accept_clocks))
+        // GET /v1/encryption: The keys that this node's files use.
+        .route("/v1/encryption", get(encryption))
+        // GET /v1/cidr_groups: The named groups of address ranges.
+        // POST /v1/cidr_groups?name=N&ranges=R,R: Sets the ranges of a group. Without ranges, it drops the group.
+        .route("/v1/cidr_groups", get(cidr_groups).post(set_cidr_group))
+        // GET /v1/audit/verify: Checks this node's audit log.
+        .route("/v1/audit/verify", get(verify_audit_log))
+        // GET /v1/log?entries=N: The epoch log with its last N entries.
+        .route("/v1/log", get(log))
+        // POST /v1/log/recover: Recovers the epoch log after its majority is lost, as `log recover` does.
+        .route("/v1/log/recover", post(recover))
+        // POST /v1/log/readmit?host_id=UUID: Readmits a node that a recovery has excluded.
+        .route("/v1/log/readmit", post(readmit))
+        // POST /v1/members/remove?host_id=UUID: Removes a member, and answers after it has left, or with 504 after 20
+        //   seconds. It needs `force=true` if data would be lost.
+        .route("/v1/members/remove", post(remove))
+        // POST /v1/members/leave?host_id=UUID: Begins to remove a member, and answers at once. Without `host_id`, it
+        //   decommissions this node. `force=true` is `--force`.
+        .route("/v1/members/leave", post(leave))
+        // POST /v1/members/stay?host_id=UUID: Aborts a removal. Without `host_id`, it aborts this node's
+        //   decommission.
+        .route("/v1/members/stay", post(stay))
+        .with_state(source)
 }
 
 async fn readyz(State(source): State<Source>) -> (StatusCode, String) {

@@ -21,7 +21,11 @@ const CLEANUP_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn routes(node: Arc<Node>, world: Arc<World>) -> Router {
     Router::new()
+        // GET /v1/operations/{id}: The state of a [long operation](admin.md#long-operations). `state` is `running`,
+        //   `done` or `failed`, and `progress` says how far it is. `stalled` says why a running operation cannot
+        //   continue, and `error` why it has failed.
         .route("/v1/operations/{id}", get(report))
+        // POST /v1/cleanup: Deletes at once the data of the ranges that this node has handed over.
         .route("/v1/cleanup", post(cleanup))
         .with_state((node, world))
 }

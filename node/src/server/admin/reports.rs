@@ -23,12 +23,21 @@ use crate::server::platform::refused::Refused;
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()
+        // GET /v1/reports/{name}?refresh=true&last=N: This node's rows of a [report](diagnosis.md) in `system_views`.
+        //   `refresh` measures the tables first, and `last` returns only the last N rows.
         .route("/v1/reports/{name}", get(report))
+        // GET /v1/info: This node's identity, uptime, load and memory.
         .route("/v1/info", get(info))
+        // GET /v1/health: The problems that this node sees. The field `manual` of each has the path of the page that
+        //   helps.
         .route("/v1/health", get(health))
+        // GET /v1/events: When the latest problems began and ended.
         .route("/v1/events", get(events))
+        // GET /v1/schema?keyspace=K&table=T: A table's schema.
         .route("/v1/schema", get(schema))
+        // GET /v1/endpoints?keyspace=K&table=T&key=KEY: The replicas of a partition.
         .route("/v1/endpoints", get(endpoints))
+        // GET /v1/ownership?keyspace=K: Each node's share of a keyspace.
         .route("/v1/ownership", get(ownership))
         .with_state(reports)
 }

@@ -18,13 +18,19 @@ use crate::server::platform::refused::Refused;
 
 pub(super) fn routes(node: Arc<Node>) -> Router {
     Router::new()
+        // GET /v1/settings: The values of the [settings](settings.md) that can be changed while the node runs.
+        // POST /v1/settings?name=N&value=V: Changes a setting on this node, until it restarts.
         .route(
             "/v1/settings",
             changing(Scope::Node, true).get(|State(node): State<Arc<Node>>| async move { axum::Json(values(&node)) }),
         )
+        // POST /v1/settings/reset?name=N: Undoes the change of a setting on this node.
         .route("/v1/settings/reset", changing(Scope::Node, false))
+        // POST /v1/settings/cluster?name=N&value=V: Changes a setting on all nodes.
         .route("/v1/settings/cluster", changing(Scope::Cluster, true))
+        // POST /v1/settings/cluster/reset?name=N: Removes the cluster's value of a setting.
         .route("/v1/settings/cluster/reset", changing(Scope::Cluster, false))
+        // GET /v1/settings/sources: The source of each value, and the violations of [guardrails](guardrails.md).
         .route("/v1/settings/sources", get(sources))
         .with_state(node)
 }

@@ -26,8 +26,10 @@ function problemsOf(nodes) {
 }
 
 /** @type {(problem: any) => HTMLElement} */
-function line({ summary, detail, severity, host_id: hostId, figures = [] }) {
-  return element("li", { className: severity }, element("b", {}, hostId ? nodeLink(hostId, summary) : summary), `. ${detail}`, ...figures);
+function line({ summary, detail, severity, host_id: hostId, manual, figures = [] }) {
+  // The path is made relative, because a proxy may serve the page below a prefix.
+  const help = manual ? [" ", element("a", { href: `.${manual}` }, "Read what to do.")] : [];
+  return element("li", { className: severity }, element("b", {}, hostId ? nodeLink(hostId, summary) : summary), `. ${detail}`, ...figures, ...help);
 }
 
 /** @type {(problems: any[], nodesUp: string) => [string, ...Node[]]} The banner's class and content. */

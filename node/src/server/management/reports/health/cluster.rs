@@ -31,21 +31,23 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
         Some(Problem {
             summary: format!("Node {} {state}", member.address),
             detail: detail.to_owned(),
+            manual: if member.alive { super::own::FAULTY_DISK } else { "procedures/replace-a-dead-node.md" },
             severity: Severity::Warning,
             is_own: false,
             host_id: Some(member.host_id.to_string()),
         })
     });
     let no_majority = (!log.has_majority).then(|| {
-        critical("Schema and membership cannot change".to_owned(), "Half or more of the voters are down.".to_owned())
+        let (summary, detail) = ("Schema and membership cannot change", "Half or more of the voters are down.");
+        critical(summary.to_owned(), detail.to_owned(), "membership.md#the-majority-is-lost")
     });
     let keyspaces =
         cluster.metadata.schema.keyspaces.values().filter_map(|keyspace| unavailability(&cluster, keyspace));
     faulty.chain(no_majority).chain(keyspaces).collect()
 }
 
-fn critical(summary: String, detail: String) -> Problem {
-    Problem { summary, detail, severity: Severity::Critical, is_own: false, host_id: None }
+fn critical(summary: String, detail: String, manual: &'static str) -> Problem {
+    Problem { summary, detail, manual, severity: Severity::Critical, is_own: false, host_id: None }
 }
 
 /// A consistency level that a keyspace should serve.
@@ -102,6 +104,7 @@ fn unavailability(cluster: &ClusterState, keyspace: &Keyspace) -> Option<Problem
         Some(critical(
             format!("Keyspace {} fails at {name}", keyspace.name),
             format!("With a replication factor of {factor}, {percent:.0}% of its data has {lacking}.{remedy}"),
+            "availability.md",
         ))
     })
 }

@@ -11,6 +11,7 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
     let problems = waiting.map(|view| Problem {
         summary: format!("The view {}.{} is waiting", view.table.keyspace, view.table.name),
         detail: format!("Its build needs every replica, but {nodes}."),
+        manual: "materialized-views.md",
         severity: Severity::Warning,
         is_own: false,
         host_id: None,

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::Reports;
 use super::parts::Parts;
@@ -36,11 +36,18 @@ pub struct Problem {
     summary: String,
     /// The present figures, and the remedy.
     detail: String,
+    /// The page of the manual that helps. The report has its path on the admin port.
+    #[serde(serialize_with = "as_served")]
+    manual: &'static str,
     severity: Severity,
     /// Whether the problem is this node's own. Every node reports the other problems.
     is_own: bool,
     /// The host id of the node that the problem is about.
     host_id: Option<String>,
+}
+
+fn as_served<S: Serializer>(page: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&format!("/manual/{}", page.replace(".md", ".html")))
 }
 
 /// The beginning or the end of a problem.
@@ -129,7 +136,7 @@ mod tests {
 
     fn problem(summary: &str, detail: &str) -> Problem {
         let (summary, detail) = (summary.to_owned(), detail.to_owned());
-        Problem { summary, detail, severity: Severity::Warning, is_own: true, host_id: None }
+        Problem { summary, detail, manual: "disk-space.md", severity: Severity::Warning, is_own: true, host_id: None }
     }
 
     #[test]

@@ -14,6 +14,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
 /// A certificate is reported this long before it expires.
 const EXPIRY_NOTICE_S: i64 = 14 * 86_400;
+pub(super) const FAULTY_DISK: &str = "troubleshooting.md#a-disk-that-hangs-or-fails";
 
 /// A counter of failures, and the time when it last rose.
 #[derive(Default)]
@@ -40,15 +41,21 @@ pub(super) struct Counters {
 }
 
 /// A problem of this node. `what` continues the sentence "Node ADDRESS".
-pub(super) fn problem(Reports { node, .. }: &Reports, severity: Severity, what: &str, detail: String) -> Problem {
+pub(super) fn problem(
+    Reports { node, .. }: &Reports,
+    severity: Severity,
+    what: &str,
+    detail: String,
+    manual: &'static str,
+) -> Problem {
     let summary = format!("Node {} {what}", node.running_settings().listen_address);
-    Problem { summary, detail, severity, is_own: true, host_id: Some(node.host_id().to_string()) }
+    Problem { summary, detail, manual, severity, is_own: true, host_id: Some(node.host_id().to_string()) }
 }
 
 pub(super) fn storage_errors(reports: &Reports, errors: &mut Counter) -> Vec<Problem> {
     let has_errors = errors.has_risen(reports.world.store.engine().stats().unwrap_or_default().background_errors, HOUR);
     let detail = "In the last hour, a flush or compaction failed. See the node's log.";
-    Vec::from_iter(has_errors.then(|| problem(reports, Critical, "has storage errors", detail.to_owned())))
+    Vec::from_iter(has_errors.then(|| problem(reports, Critical, "has storage errors", detail.to_owned(), FAULTY_DISK)))
 }
 
 /// Which limit refuses connections, and how to raise it.
@@ -66,19 +73,23 @@ fn connection_limit(Reports { native, .. }: &Reports) -> String {
 pub(super) fn problems(reports: &Reports, counters: &mut Counters) -> Vec<Problem> {
     let Reports { node, world, native, .. } = reports;
     let mut problems = Vec::new();
-    let mut add =
-        |severity: Severity, what: &str, detail: String| problems.push(problem(reports, severity, what, detail));
+    let mut add = |severity: Severity, what: &str, detail: String, manual: &'static str| {
+        problems.push(problem(reports, severity, what, detail, manual));
+    };
     if native.is_closed() {
-        add(Warning, "serves no clients", "It was drained, or is leaving the cluster.".to_owned());
+        let detail = "It was drained, or is leaving the cluster.";
+        add(Warning, "serves no clients", detail.to_owned(), "node.md#start-and-stop");
     }
     if node.is_ready() && !node.resync.is_complete() {
-        add(Warning, "is catching up", "It may have lost writes, and is fetching them from other replicas.".to_owned());
+        let detail = "It may have lost writes, and is fetching them from other replicas.";
+        add(Warning, "is catching up", detail.to_owned(), "healing.md#lost-commit-log-writes");
     }
     if let Some(reason) = world.disk.why_low() {
-        add(Critical, "refuses writes", format!("The reason: {reason}. Free some space, or add a node."));
+        let detail = format!("The reason: {reason}. Free some space, or add a node.");
+        add(Critical, "refuses writes", detail, "disk-space.md#when-the-disk-is-full");
     }
     if let Some(reason) = node.clock().problem() {
-        add(Warning, "has a clock problem", format!("The reason: {reason}."));
+        add(Warning, "has a clock problem", format!("The reason: {reason}."), "clocks.md#a-clock-that-is-wrong");
     }
     // A node that is down or has just started is reported elsewhere, or needs nothing.
     let lasting: Vec<String> =
@@ -88,36 +99,33 @@ pub(super) fn problems(reports: &Reports, counters: &mut Counters) -> Vec<Proble
             Warning,
             "waits for a faulty node",
             format!("Repair, purging and the builds of views wait: {}.", lasting.join(", ")),
+            "troubleshooting.md#a-node",
         );
     }
     if counters.requests.has_risen(failed_requests(reports), MINUTE) {
-        add(
-            Critical,
-            "has failed requests",
-            "In the last minute, requests timed out, or lacked replicas or capacity.".to_owned(),
-        );
+        let detail = "In the last minute, requests timed out, or lacked replicas or capacity.";
+        add(Critical, "has failed requests", detail.to_owned(), "troubleshooting.md#requests");
     }
     if counters.connections.has_risen(native.figures.refused.load(Ordering::Relaxed), MINUTE) {
-        add(Critical, "has refused connections", connection_limit(reports));
+        add(Critical, "has refused connections", connection_limit(reports), "limits.md#file-descriptors");
     }
     if counters.altered.has_risen(node.anti_entropy.metrics.leaves_altered.load(Ordering::Relaxed), HOUR) {
-        add(
-            Warning,
-            "has found damaged data",
-            "In the last hour, data changed without a write. Check the disk.".to_owned(),
-        );
+        let detail = "In the last hour, data changed without a write. Check the disk.";
+        add(Warning, "has found damaged data", detail.to_owned(), "healing.md#finding-silent-corruption");
     }
     if counters.backups.has_risen(world.uploads.backup_failures.load(Ordering::Relaxed), HOUR) {
-        add(Warning, "has a failed backup", "An attempt failed in the last hour. See the node's log.".to_owned());
+        let detail = "An attempt failed in the last hour. See the node's log.";
+        add(Warning, "has a failed backup", detail.to_owned(), "snapshots.md#backing-up-a-snapshot");
     }
     for (job, error) in world.jobs.errors_since(clock::wall_us() / 1_000 - MINUTE.as_millis() as i64) {
-        add(Warning, &format!("has an error in its job {job}"), error);
+        add(Warning, &format!("has an error in its job {job}"), error, "diagnosis.md#background-jobs");
     }
     for (peers, expiry_s) in [("nodes", world.links.certificate_expiry_s()), ("clients", native.certificate_expiry_s())]
     {
         let left_s = expiry_s.map(|at| at - clock::wall_us() / 1_000_000).filter(|left| *left < EXPIRY_NOTICE_S);
         if let Some(days) = left_s.map(|left| left.max(0) / 86_400) {
-            add(Warning, &format!("needs a new certificate for {peers}"), format!("Days left: {days}."));
+            let what = format!("needs a new certificate for {peers}");
+            add(Warning, &what, format!("Days left: {days}."), "security.md#certificates");
         }
     }
     problems

@@ -13,7 +13,15 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
         let detail = "It was started from a snapshot of a cluster that had a schedule. Give it a snapshot_location of its own, \
                       and a snapshot_interval. If it needs no backups, run `starling admin set --cluster snapshot_interval 0s`.";
         let summary = "This clone takes no backups".into();
-        problems.push(Problem { summary, detail: detail.into(), severity: Warning, is_own: false, host_id: None });
+        let manual = "snapshots.md#snapshots-on-a-schedule";
+        problems.push(Problem {
+            summary,
+            detail: detail.into(),
+            manual,
+            severity: Warning,
+            is_own: false,
+            host_id: None,
+        });
     }
     problems
 }
@@ -31,6 +39,7 @@ fn incomplete_tables(metadata: &Metadata) -> Vec<Problem> {
     vec![Problem {
         summary: "A restore has not finished".into(),
         detail,
+        manual: "snapshots.md#resuming-a-restore",
         severity: Warning,
         is_own: false,
         host_id: None,

@@ -12,8 +12,8 @@ const FAILURE_NOTICE: Duration = Duration::from_secs(60);
 
 pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let mut add = |severity: Severity, what: &str, detail: String| {
-        problems.push(own::problem(reports, severity, what, detail));
+    let mut add = |severity: Severity, what: &str, detail: String, manual: &'static str| {
+        problems.push(own::problem(reports, severity, what, detail, manual));
     };
     let directory = reports.world.disk.folder().display();
     if let Some((call, taken)) = calls::hanging() {
@@ -22,12 +22,12 @@ pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
              itself when the disk responds.",
             taken.as_secs()
         );
-        add(Critical, "has a disk that does not respond", detail);
+        add(Critical, "has a disk that does not respond", detail, own::FAULTY_DISK);
     }
     if let Some((_, error)) = calls::failures().1.filter(|(at, _)| at.elapsed() < FAILURE_NOTICE) {
         let detail =
             format!("A call has failed in the last minute ({error}). Check the disk or the mount of {directory}.");
-        add(Critical, "has a disk that fails", detail);
+        add(Critical, "has a disk that fails", detail, own::FAULTY_DISK);
     }
     if descriptors::are_used_up() {
         let detail = format!(
@@ -35,11 +35,11 @@ pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
              fs.file-max.",
             descriptors::limit()
         );
-        add(Critical, "has no free file descriptor", detail);
+        add(Critical, "has no free file descriptor", detail, "limits.md#file-descriptors");
     }
     if let Some(error) = threads::refusal() {
         let detail = format!("The system says: {error}. Raise the limit of tasks (ulimit -u, TasksMax, pids.max).");
-        add(Warning, "cannot start threads", detail);
+        add(Warning, "cannot start threads", detail, "troubleshooting.md#a-node");
     }
     let names = reports.world.unresolved_seeds.lock().join(", ");
     if !names.is_empty() {
@@ -47,6 +47,7 @@ pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
             Warning,
             "cannot look up a seed",
             format!("The lookup fails for {names}. Check the names and the name server."),
+            "troubleshooting.md#a-node",
         );
     }
     problems
