@@ -26,7 +26,7 @@ groups:
           description: >-
             Half or more of the voters are down, so membership and schema cannot change. Requests at QUORUM fail too if they need
             those nodes. Start the nodes that are down.
-          manual: /manual/membership.html#the-majority-is-lost
+          manual: /manual/procedures/lost-majority.html
       - alert: StarlingMemberDown
         expr: max by (namespace, job) (starling_members) > min by (namespace, job) (starling_members_alive)
         for: 5m

@@ -2,7 +2,7 @@
 //!
 //! That one rule fits `/usr`, `/usr/local`, an unpacked archive, and the target directory into which `make book` writes.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use axum::Router;

@@ -39,7 +39,7 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
     });
     let no_majority = (!log.has_majority).then(|| {
         let (summary, detail) = ("Schema and membership cannot change", "Half or more of the voters are down.");
-        critical(summary.to_owned(), detail.to_owned(), "membership.md#the-majority-is-lost")
+        critical(summary.to_owned(), detail.to_owned(), "procedures/lost-majority.md")
     });
     let keyspaces =
         cluster.metadata.schema.keyspaces.values().filter_map(|keyspace| unavailability(&cluster, keyspace));

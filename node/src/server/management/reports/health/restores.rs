@@ -39,7 +39,7 @@ fn incomplete_tables(metadata: &Metadata) -> Vec<Problem> {
     vec![Problem {
         summary: "A restore has not finished".into(),
         detail,
-        manual: "snapshots.md#resuming-a-restore",
+        manual: "reference/snapshots.md#resuming-a-restore",
         severity: Warning,
         is_own: false,
         host_id: None,
