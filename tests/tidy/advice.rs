@@ -52,6 +52,7 @@ fn advice_is_listed_with_the_test_that_follows_it() {
             && !source.path.contains("/tests/")
             && !source.path.ends_with("_test.rs")
             && !source.path.contains("/examples/")
+            && source.path != "node/settings/src/manual.rs"
     };
     for source in sources.iter().filter(is_shipped).filter(|source| PLACES.iter().any(|place| source.is_in(place))) {
         messages

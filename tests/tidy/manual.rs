@@ -89,6 +89,12 @@ fn the_tests_that_pages_name_exist() {
     assert_none("tests that do not exist", &complaints);
 }
 
+fn is_earlier_version(word: &str) -> bool {
+    let numbers =
+        |version: &str| version.split('.').map(str::parse).collect::<Result<Vec<u32>, _>>().unwrap_or_default();
+    numbers(word).len() == 3 && numbers("0.1.0") <= numbers(word) && numbers(word) < numbers(env!("CARGO_PKG_VERSION"))
+}
+
 /// The phrases of a page that name an earlier release or a format version.
 fn earlier_releases(page: &str) -> Vec<String> {
     let words = page.split_whitespace().map(|word| word.trim_matches(|c: char| !c.is_alphanumeric()).to_lowercase());
@@ -98,9 +104,7 @@ fn earlier_releases(page: &str) -> Vec<String> {
         match (three[0].as_str(), three[1].as_str(), three[2].as_str()) {
             (_, "earlier" | "older", "release" | "releases") => true,
             (_, "release" | "releases" | "format", _) | ("format", "version" | "versions", _) => is_number,
-            (_, _, word) => {
-                word.starts_with("0.1.") && word.parse::<f64>().is_err() && !word.contains(env!("CARGO_PKG_VERSION"))
-            }
+            (_, _, word) => is_earlier_version(word),
         }
     };
     words.windows(3).filter(is_named).map(|three| three.join(" ").trim().to_owned()).collect()
@@ -139,7 +143,7 @@ fn pages_named_in(code: &str) -> Vec<String> {
     let page = |word: &str| {
         let served =
             word.strip_prefix("/manual/").map(|page| page.replace("index.html", "README.md").replace(".html", ".md"));
-        let link = served.as_deref().unwrap_or(word).trim_end_matches('.');
+        let link = served.as_deref().unwrap_or(word).trim_end_matches(['.', '#']);
         let name = link.split('#').next()?.strip_suffix(".md")?;
         match name.starts_with("docs/") || name.starts_with("tests/") {
             true => Some(link.to_owned()),
