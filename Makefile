@@ -38,7 +38,7 @@ help:
 	@echo 'make semver  the same, and cargo-semver-checks against the last release'
 	@echo 'make build   the optimised binary: $(CARGO_TARGET_DIR)/release/starling'
 	@echo 'make book    the manual with a search, in $(BOOK); the nodes that you build serve it'
-	@echo 'make dist    an archive and a Debian package with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
+	@echo 'make dist    an archive, a Debian package and a Python wheel with a smaller binary, in $(CARGO_TARGET_DIR)/packages'
 	@echo 'make perf    an optimised binary that rebuilds quickly, for experiments: $(CARGO_TARGET_DIR)/perf/starling'
 	@echo 'make check   formatting and lints only'
 	@echo 'make fmt     format the sources'
@@ -63,6 +63,7 @@ book: setup-book
 dist: setup-build setup-book
 	$(CARGO) build --profile dist --locked --bin starling
 	deploy/package/build "$(CARGO_TARGET_DIR)/dist/starling" "$(CARGO_TARGET_DIR)/packages"
+	deploy/wheel/build "$(CARGO_TARGET_DIR)/packages"
 
 perf: setup-build
 	$(CARGO) build --profile perf --locked --bin starling

@@ -15,6 +15,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// A certificate is reported this long before it expires.
 const EXPIRY_NOTICE_S: i64 = 14 * 86_400;
 pub(super) const FAULTY_DISK: &str = "troubleshooting.md#a-disk-that-hangs-or-fails";
+pub(super) const WAITS_FOR_NODE: &str = "waits for a faulty node";
 
 /// A counter of failures, and the time when it last rose.
 #[derive(Default)]
@@ -97,7 +98,7 @@ pub(super) fn problems(reports: &Reports, counters: &mut Counters) -> Vec<Proble
     if !lasting.is_empty() {
         add(
             Warning,
-            "waits for a faulty node",
+            WAITS_FOR_NODE,
             format!("Repair, purging and the builds of views wait: {}.", lasting.join(", ")),
             "troubleshooting.md#a-node",
         );
