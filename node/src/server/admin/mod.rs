@@ -115,8 +115,6 @@ pub async fn serve(address: SocketAddr, source: Source, access: Arc<Access>) -> 
     let router = router
         .merge(page::routes())
         .merge(manual::routes())
-        // POST /v1/console: Runs a statement for the [web page](web-page.md). The body is JSON with `statement`,
-        //   `consistency` and `keyspace`.
         .merge(console::routes(reports))
         .layer(from_fn_with_state((world.relay.clone(), node.clone()), pass_on::pass_on))
         .layer(from_fn(page::refuse_rebinding))

@@ -25,7 +25,8 @@ use crate::server::platform::refused::Refused;
 pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()
         // GET /v1/reports/{name}?refresh=true&last=N: This node's rows of a [report](diagnosis.md) in `system_views`.
-        //   `refresh` measures the tables first, and `last` returns only the last N rows.
+        //   `refresh=true` measures the tables first, and `refresh=small` only the small tables. `last` returns only
+        //   the last N rows.
         .route("/v1/reports/{name}", get(report))
         // GET /v1/info: This node's identity, uptime, load and memory.
         .route("/v1/info", get(info))
@@ -40,7 +41,10 @@ pub(super) fn routes(reports: Arc<Reports>) -> Router {
         .route("/v1/endpoints", get(endpoints))
         // GET /v1/ownership?keyspace=K: Each node's share of a keyspace.
         .route("/v1/ownership", get(ownership))
+        // GET /v1/ownership/keyspaces: Each node's share of every keyspace.
         .route("/v1/ownership/keyspaces", get(ownership_of_keyspaces))
+        // GET /v1/resources: The CPU time, memory and disk space that this node has used in the last hour, and its
+        //   round trips to other nodes.
         .route("/v1/resources", get(resources))
         .with_state(reports)
 }

@@ -32,6 +32,7 @@ pub(super) fn routes(node: Arc<Node>) -> Router {
         .route("/v1/settings/cluster/reset", changing(Scope::Cluster, false))
         // GET /v1/settings/sources: The source of each value, and the violations of [guardrails](guardrails.md).
         .route("/v1/settings/sources", get(sources))
+        // GET /v1/settings/descriptions: What each setting does.
         .route("/v1/settings/descriptions", get(descriptions))
         .with_state(node)
 }

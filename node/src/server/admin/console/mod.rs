@@ -61,9 +61,14 @@ impl ClientSink for Waiting {
 
 pub(super) fn routes(reports: Arc<Reports>) -> Router {
     Router::new()
+        // POST /v1/console: Runs a statement for the [web page](web-page.md). The body is JSON with `statement`,
+        //   `consistency` and `keyspace`.
         .route(PATH, post(console))
+        // POST /v1/console/split: Splits a script into its statements, for the web page's editor.
         .route(SPLIT_PATH, post(editor::split))
+        // POST /v1/console/complete: Lists the completions of a word, for the web page's editor.
         .route(COMPLETE_PATH, post(editor::complete))
+        // GET /v1/schema/names: All keyspaces with their tables and columns.
         .route("/v1/schema/names", get(names::list))
         .with_state(reports)
 }
