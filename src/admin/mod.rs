@@ -31,7 +31,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use starling_shell::LoginArgs;
 
-use endpoint::Endpoint;
+pub use endpoint::Endpoint;
 
 /// Arguments of `starling admin`. They may also follow the verb.
 #[derive(Args)]

@@ -5,7 +5,7 @@ use starling_cql_lite::lexer::TokenKind;
 
 use super::STATEMENT_WORDS;
 use super::schema::Schema;
-use crate::{command, copy, help};
+use crate::{command, copy, demo, help};
 
 const LEVELS: &str = "ALL ANY EACH_QUORUM LOCAL_ONE LOCAL_QUORUM LOCAL_SERIAL ONE QUORUM SERIAL THREE TWO";
 
@@ -31,13 +31,15 @@ pub(crate) fn complete(text: &str, cursor: usize, schema: &Schema, keyspace: Opt
 fn candidates(context: &Context<'_>) -> Vec<String> {
     let Some(first) = context.before.first() else {
         let commands = command::SUPPORTED.iter().filter(|word| !["?", "CLS", "DESC"].contains(word));
-        return context.keywords(STATEMENT_WORDS.iter().chain(commands).copied());
+        return context.keywords(STATEMENT_WORDS.iter().chain(commands).copied().chain(demo::PHRASES));
     };
     match (first.text.to_ascii_uppercase().as_str(), context.before.len()) {
         ("CONSISTENCY", 1) => context.keywords(LEVELS.split(' ')),
         ("SERIAL", 1) => context.keywords(["CONSISTENCY"]),
         ("SERIAL", 2) => context.keywords(["SERIAL", "LOCAL_SERIAL"]),
-        ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED", 1) => context.keywords(["ON", "OFF"]),
+        ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED" | "LOGINS", 1) => context.keywords(["ON", "OFF"]),
+        ("STOP" | "KILL" | "START", 1) => context.keywords(["NODE"]),
+        ("ADD", 1) => [context.for_statement(), context.keywords(["NODE"])].concat(),
         ("FORMAT", 1) => context.keywords(["TABLE", "CSV", "JSON", "JSONL", "MARKDOWN"]),
         ("SHOW", 1) => context.keywords(["VERSION", "HOST", "SESSION", "TABLES", "VIEWS", "STREAMS"]),
         ("HELP", 1) => context.keywords(help::topics()),
@@ -83,6 +85,9 @@ mod tests {
             ("sel", "select"),
             ("USE shop; CO", "CONSISTENCY, COPY"),
             ("SELECT * ", "FROM"),
+            ("ST", "START NODE, STOP NODE"),
+            ("ADD ", "IDENTITY, NODE"),
+            ("logins o", "off, on"),
             ("SELECT * FROM ", "offers, orders, shop., system."),
             ("SELECT * FROM shop.or", "orders"),
             ("SELECT * FROM orders ", "ALLOW FILTERING, GROUP BY, LIMIT, ORDER BY, PER PARTITION LIMIT, WHERE"),
