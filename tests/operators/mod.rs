@@ -6,6 +6,7 @@ mod console;
 mod derived_data;
 mod guardrails;
 mod health;
+mod manual;
 mod page;
 mod problems;
 mod service_levels;
