@@ -143,6 +143,7 @@ fn check_counts_of_one_copy(browser: &Browser) {
         ("a node catches up", json!([[1, 1, 3], [3, 1, 3], [3, 1, 3]]), "3"),
         ("rows were deleted while a node was down", json!([[9, 1, 3, "isStale"], [3, 1, 3], [3, 1, 3]]), "3"),
         ("more nodes than replicas", json!([[70, 0.7, 2], [55, 0.6, 2], [75, 0.7, 2]]), "100"),
+        ("one was measured before the import", json!([[70, 0.7, 2], [60, 0.6, 2], [0, 0.7, 2, "lags"]]), "≈100"),
         ("one of them is down", json!([[70, 0.7, 2], [60, 0.6, 2]]), "≈100"),
         ("the rows may be on that node", json!([[0, 0.3, 1], [0, 0.3, 1]]), "≈null"),
         ("an empty table", json!([[0, 0.5, 1], [0, 0.5, 1]]), "0"),

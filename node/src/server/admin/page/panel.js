@@ -31,7 +31,7 @@ export function ofAllNodes(title, path, draw, more = {}) {
 
 /** @type {(node: NodeAnswer) => HTMLElement} */
 function silence(node) {
-  if (lacksRoute(node)) return note(`${node.address} runs an earlier release, which does not report this.`);
+  if (lacksRoute(node)) return note(`${node.address} runs an earlier release, without these figures.`);
   const since = node.at ? ["Its figures are from ", age(node.at), "."] : ["Its figures are missing."];
   return element("p", { className: "problem" }, `${node.address}: ${node.error}. `, ...since);
 }

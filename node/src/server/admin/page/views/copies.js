@@ -7,7 +7,7 @@ import { ask } from "../api.js";
 /** Small tables are measured again for each request, so their figures are current on all nodes. */
 export const TABLE_STATS = "reports/table_stats?refresh=small";
 /** A measurement lags if another node's is newer by more than this. */
-const LAG_MS = 10000;
+const LAG_MS = 2000;
 /** The shares of the ring are rounded. */
 const WHOLE_SHARE = 1 - 1e-9;
 const COUNTS = ["rows", "data_bytes", "tombstones"];
@@ -39,9 +39,10 @@ export function oneCopy(nodes) {
   const measured = nodes.filter((row) => row.at && row.share > 0);
   const running = measured.filter((row) => !row.isStale);
   const known = running.length ? running : measured;
-  // A node that stores the whole table has the answer. A replica that is catching up has fewer rows than the others.
-  const [whole] = known.filter((row) => row.share > WHOLE_SHARE && !row.lags).sort((a, b) => b.rows - a.rows);
-  const used = whole ? [whole] : known;
+  // A node that stores the whole table has the answer. A replica has fewer rows if it is catching up, or was measured before an import.
+  const [whole] = known.filter((row) => row.share > WHOLE_SHARE).sort((a, b) => b.rows - a.rows || b.at - a.at);
+  const hasRows = known.some((row) => row.rows > 0);
+  const used = whole ? [whole] : known.filter((row) => !(hasRows && row.lags && row.rows === 0));
   const sum = (/** @type {string} */ field) => used.reduce((total, row) => total + row[field], 0);
   const isComplete = Boolean(whole) || (used.length > 0 && sum("share") > used[0].replicas * WHOLE_SHARE);
   // The rows of a small table may all be on the nodes that are missing.
