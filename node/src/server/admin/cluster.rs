@@ -38,7 +38,7 @@ struct Gatherer {
 pub(super) fn routes(reports: Arc<Reports>, own: Router) -> Router {
     let gatherer = Gatherer { reports, own, calls: Semaphore::new(CALLS_MAX) };
     // GET /v1/cluster/{*path}: Asks every node, and lists each node's `answer` or `error`. The path is
-    //   `reports/NAME`, `info`, `health`, `events`, `hints`, `repair`, `restore`, `settings/sources` or `transfers`.
+    //   `reports/NAME`, `info`, `health`, `events`, `hints`, `repair`, `resources`, `restore`, `settings/sources` or `transfers`.
     Router::new().route("/v1/cluster/{*path}", get(gather)).with_state(Arc::new(gatherer))
 }
 
