@@ -32,6 +32,10 @@ impl Parent {
 
 /// A process is in the session of the process that started it, unless it has begun a session of its own.
 fn has_adopted_this_process(parent: u32) -> bool {
+    // A sandbox may have process ids of its own, and the machine's /proc.
+    if !std::fs::read_link("/proc/self").is_ok_and(|own| own.as_os_str() == std::process::id().to_string().as_str()) {
+        return false;
+    }
     match (session_of(std::process::id()), session_of(parent)) {
         (Some(own), Some(parents)) => own != parents && own != std::process::id(),
         _ => false,

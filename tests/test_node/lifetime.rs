@@ -105,6 +105,19 @@ fn a_node_ends_if_its_parent_has_ended_before_its_start() {
 }
 
 #[test]
+fn a_node_ends_quietly_if_nobody_reads_its_ports() {
+    let directory = tempfile::tempdir().unwrap();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"ulimit -n 1024; exec "$0" test-node"#]).arg(program()).env("TMPDIR", directory.path());
+    let mut node = command.stdout(writer).stderr(Stdio::piped()).spawn().unwrap();
+    let errors = errors_at_the_end(&mut node);
+    assert!(node.wait().unwrap().success() && !errors.contains("file descriptors"), "{errors}");
+    assert_eq!(entries(directory.path()), 0);
+}
+
+#[test]
 fn the_next_node_removes_the_data_of_a_killed_node() {
     let directory = tempfile::tempdir().unwrap();
     let start = || {

@@ -83,6 +83,9 @@ pub fn run_test_node<F: Future<Output = ()>>(settings: Settings, abandoned: F) -
 
 fn run<F: Future<Output = ()>>(configuration: Configuration, purpose: Purpose, abandoned: F) -> Result<()> {
     descriptors::raise_limit();
+    if purpose == Purpose::Cluster {
+        descriptors::warn_of_low_limit();
+    }
     let runtime = runtime()?;
     let has_name = configuration.settings().node_name.is_some();
     let ended = runtime.block_on(async {

@@ -15,7 +15,7 @@ const RESERVED: u64 = 160;
 /// Even the lowest limit allows so many clients.
 const CLIENTS_MIN: u64 = 8;
 
-/// Raises this process's limit as far as allowed, and warns if that is little.
+/// Raises this process's limit as far as allowed.
 pub(crate) fn raise_limit() {
     let before = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: before.maximum, maximum: before.maximum };
@@ -24,6 +24,10 @@ pub(crate) fn raise_limit() {
     {
         tracing::warn!("the limit of file descriptors stays {:?}: {error}", before.current);
     }
+}
+
+/// Warns if the limit is too low for a node with many clients and much data.
+pub(crate) fn warn_of_low_limit() {
     let (count, clients) = (limit(), for_clients());
     if count < WANTED {
         tracing::warn!(
