@@ -2,9 +2,11 @@
 
 mod browser;
 mod cluster_settings;
+mod console;
 mod derived_data;
 mod guardrails;
 mod health;
+mod manual;
 mod page;
 mod problems;
 mod service_levels;

@@ -2,6 +2,11 @@
 //!
 //! Each transactional table has the id of that hidden table among its [text options](super::TableOptions::texts), under a name that no
 //! option can have. So the decisions outlive TRUNCATE and DROP, for as long as any table may have a lock.
+//!
+//! # Format
+//!
+//! A transactional table has the id of its keyspace's table of decisions in its text option `transactions decided in`, and after ALTER
+//! TABLE the epoch in `transactions wait since`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -169,8 +174,8 @@ impl Schema {
             marked.options.texts.insert(MIGRATING.into(), epoch.to_string());
             self.replace(marked);
             format!(
-                "Transactions can use {}.{} once repair has brought its earlier writes to all replicas. That usually takes \
-                 two minutes, and needs all nodes",
+                "Transactions can use {}.{} once repair has brought its earlier writes to all replicas. That takes about \
+                 20 seconds for a small table, and needs all nodes",
                 table.keyspace, table.name
             )
         };

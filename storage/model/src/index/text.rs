@@ -2,6 +2,13 @@
 //!
 //! [`Lookup`] is a released type that cannot get new variants. So a question travels encoded in the bytes of a
 //! [`Lookup::Containing`] if it selects rows, and of a [`Lookup::Nearest`] otherwise.
+//!
+//! # Format
+//!
+//! A question has 1 byte (0 all words, 1 any word, 2 statistics, 3 ranking), a `varint` count of words, and each word as `bytes`. A
+//! ranking then has each word's weight, and the factor of the length. These are doubles, whose bytes are reversed and written as a
+//! `varint`. Statistics are answered with one candidate, whose partition key has such doubles: tokens, texts, words, and the texts with
+//! each word.
 
 use bytes::Bytes;
 use starling_ring::Token;
@@ -180,6 +187,14 @@ impl Bm25 {
             weights: words.iter().zip(&sum.texts_by_word).map(weight).collect(),
             length_factor: K1 * B / average_length,
         })
+    }
+
+    /// Estimates from the same arguments as [`Bm25::new`] how many texts there are, and how many of them have a word of the query.
+    #[doc(hidden)]
+    pub fn texts(words: usize, answers: &ReadResult, tokens: f64) -> Result<(f64, f64), FormatError> {
+        let sum = Statistics::sum(answers, words)?;
+        let scale = if sum.tokens > 0.0 { tokens / sum.tokens } else { 1.0 };
+        Ok((sum.texts * scale, sum.texts_by_word.iter().sum::<f64>().min(sum.texts) * scale))
     }
 
     /// The rank of a text; `None` if it has none of the words. A higher rank is better.

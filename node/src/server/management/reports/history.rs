@@ -11,7 +11,7 @@ use starling_ring::ConsistencyLevel;
 use crate::server::machine::process::clock;
 
 /// One hour of samples. The oldest is dropped for a new one.
-const SAMPLES_MAX: usize = 720;
+pub(super) const SAMPLES_MAX: usize = 720;
 const READS: [OperationKind; 2] = [OperationKind::Read, OperationKind::Scan];
 const WRITES: [OperationKind; 2] = [OperationKind::Write, OperationKind::Batch];
 
@@ -67,7 +67,7 @@ impl Totals {
         for (kind, level) in
             READS.into_iter().chain(WRITES).flat_map(|kind| ConsistencyLevel::ALL_LEVELS.map(|level| (kind, level)))
         {
-            let failures = RequestOutcome::ALL.into_iter().filter(|outcome| *outcome != RequestOutcome::Success);
+            let failures = RequestOutcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
             errors += failures.map(|outcome| metrics.requests(kind, Some(level), outcome)).sum::<u64>();
         }
         Totals { at: Instant::now(), reads: durations(READS), writes: durations(WRITES), errors }
