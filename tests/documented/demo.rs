@@ -117,8 +117,11 @@ fn the_tour_can_be_left_and_taken_again() {
 
     terminal.tour_until(8);
     let tour = terminal.enter("");
+    let counts = tour.lines().filter_map(|line| line.strip_suffix(" delivered.")?.rsplit(' ').next()?.parse().ok());
+    let delivered: Vec<u32> = counts.collect();
+    assert!(delivered[1] >= delivered[0] + 2, "both missed writes have arrived as hints: {tour}");
     let mut rest = tour.split_whitespace().collect::<String>();
-    let waiting = "killed|…stored,0delivered";
+    let waiting = "killed|…delivered…Node3isup…delivered";
     let own_copy = "Node2hasstopped…swift|40wren|1";
     let features = "ada|70bob|50…starling|Flockssing(1row…|insert|…|update|…|update|…Thatwasthetour";
     for expected in ["DROPKEYSPACEtour", waiting, own_copy, features].iter().flat_map(|texts| texts.split('…')) {
@@ -182,7 +185,7 @@ fn the_page_of_the_tour_works() {
         } else if block.code.starts_with("STOP NODE") {
             wait_until("node 3 has the row", || has_proteus(&cluster));
         } else if block.code.contains("accounts_changes") {
-            wait_for(block.code, |changes| changes.contains("(2 rows)"));
+            wait_for(block.code, |changes| changes.contains("ada |      70") && changes.contains("bob |      50"));
         }
         printed = demo.run(block.code);
         check_output(block, blocks.get(index + 1), &printed);

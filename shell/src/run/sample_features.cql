@@ -2,7 +2,8 @@
 CREATE TABLE IF NOT EXISTS sample.accounts (name text PRIMARY KEY, balance int)
     WITH transactional_mode = 'full' AND cdc = {'enabled': true, 'shards': 1};
 CREATE TABLE IF NOT EXISTS sample.missions (name text PRIMARY KEY, planet text, launched int, summary text);
-CREATE INDEX IF NOT EXISTS missions_by_words ON sample.missions (summary) USING 'sai' WITH OPTIONS = {'index_analyzer': 'english'};
+CREATE INDEX IF NOT EXISTS missions_by_words ON sample.missions (summary) USING 'sai'
+    WITH OPTIONS = {'index_analyzer': 'english', 'equals_behaviour_when_analyzed': 'match'};
 CREATE MATERIALIZED VIEW IF NOT EXISTS sample.missions_by_planet AS
     SELECT * FROM sample.missions WHERE planet IS NOT NULL AND name IS NOT NULL PRIMARY KEY (planet, name);
 INSERT INTO sample.accounts (name, balance) VALUES ('ada', 100);

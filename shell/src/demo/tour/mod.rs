@@ -5,7 +5,7 @@ mod steps;
 use starling_driver::{ConsistencyLevel, NodeSession, QueryOptions};
 
 use super::control::{list, wait_until};
-use super::listing::Hints;
+use super::listing::{Hints, members};
 use super::{Demo, DemoNode};
 use crate::error_text::Failure;
 use crate::input::Script;
@@ -84,8 +84,14 @@ impl Tour<'_> {
             Part::Say(text) => self.say(text),
             Part::Run(statement) => self.run(statement).await?,
             Part::AwaitHints(count) => {
-                let are_stored = async || Ok(Hints::of(demo).await?.waiting_for(last) >= count);
-                wait_until(&format!("the writes to node {} have timed out", last.number), are_stored).await?;
+                // The count alone could be reached by the hints of an earlier tour. By the time that a node is known to be
+                // down, the writes to it have timed out.
+                let are_stored = async || {
+                    let status = demo.report(1, "/v1/status").await?;
+                    Ok(members(&status, "nodes", last).any(|member| member["state"] == "DN")
+                        && Hints::of(demo).await?.waiting_for(last) >= count)
+                };
+                wait_until(&format!("the other nodes notice that node {} is down", last.number), are_stored).await?;
             }
             Part::AwaitDelivery(rows) => {
                 // A read at ONE stays on this node, and repairs nothing.

@@ -12,7 +12,7 @@ pub(super) enum Part {
     Say(&'static str),
     /// Shows one statement or command, and runs it.
     Run(&'static str),
-    /// Waits until so many hints are stored for the last node.
+    /// Waits until the other nodes know that the last node is down, and have stored so many hints for it.
     AwaitHints(u64),
     /// Waits until no hint for the last node is left, and that node has so many rows in `tour.sightings`.
     AwaitDelivery(usize),
@@ -127,8 +127,8 @@ COMMIT TRANSACTION;"),
         parts: &[
             Say("A text index knows the forms of a word, so 'singing flock' finds 'Flocks sing'."),
             Run("CREATE TABLE tour.birds (name text PRIMARY KEY, habits text);"),
-            Run("CREATE INDEX ON tour.birds (habits) USING 'sai'
-  WITH OPTIONS = {'index_analyzer': 'english'};"),
+            Run("CREATE INDEX ON tour.birds (habits) USING 'sai' WITH OPTIONS =
+  {'index_analyzer': 'english', 'equals_behaviour_when_analyzed': 'match'};"),
             Run("INSERT INTO tour.birds (name, habits) VALUES ('robin', 'Sings alone');"),
             Run("INSERT INTO tour.birds (name, habits) VALUES ('starling', 'Flocks sing');"),
             RunWithRows(1, "SELECT * FROM tour.birds WHERE habits : 'singing flock';"),
