@@ -38,7 +38,7 @@ export const events = {
     /** @type {Row[]} */
     const rows = [...starts, ...changes, ...problems].filter((row) => !hostId || row.hostId === hostId);
     /** @type {Column[]} */
-    const columns = [["When", "at", age], ["Kind", "kind"], ["Event", "text", "text"]];
+    const columns = [["When", "at", age], ["Kind", "kind", "name"], ["Event", "text", "text"]];
     return [table(columns, rows.reverse().sort((a, b) => b.at - a.at).slice(0, EVENTS_MAX), "Nothing has happened yet."), nodes];
   },
 };
