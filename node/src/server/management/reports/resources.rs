@@ -1,7 +1,7 @@
 //! The CPU time, memory and disk space that the node has used in the last hour, and its round trips to other nodes.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -13,9 +13,6 @@ use super::Reports;
 use super::history::SAMPLES_MAX;
 use super::parts::Parts;
 use crate::server::machine::process::{clock, usage};
-
-/// Nodes that run in one process, as in the demo, have the same value. They report the CPU time and memory of that whole process.
-static PROCESS: LazyLock<String> = LazyLock::new(|| format!("{}-{}", std::process::id(), clock::wall_us()));
 
 #[derive(Clone, Copy, Default, Serialize)]
 struct Sample {
@@ -86,7 +83,6 @@ impl Resources {
         let peers: Value = peers.collect();
         json!({
             "now": clock::wall_us() / 1_000,
-            "process": PROCESS.as_str(),
             "cores": available_processors(),
             "memory_limit_bytes": node.settings().memory_limit.map(|limit| limit.bytes),
             "peers": peers,

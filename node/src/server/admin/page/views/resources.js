@@ -35,22 +35,18 @@ async function byNode(nodes, field, format, scale = 1) {
 /** The distinct values of a field of the nodes' answers, in ascending order. @type {(nodes: NodeAnswer[], field: string) => number[]} */
 const distinct = (nodes, field) => [...new Set(nodes.map((node) => node.answer?.[field]).filter(Boolean))].sort((a, b) => a - b);
 
-/** @type {(chart: HTMLElement, nodes: NodeAnswer[], remark: string) => HTMLElement} */
-function ofProcesses(chart, nodes, remark) {
-  const processes = nodes.filter((node) => node.answer).map((node) => node.answer.process);
-  const shared = new Set(processes).size < processes.length ? " Nodes that share a process, as in the demo, each show all of it." : "";
-  return element("div", {}, chart, note(remark + shared));
-}
+/** @type {(chart: HTMLElement, remark: string) => HTMLElement} */
+const withRemark = (chart, remark) => element("div", {}, chart, note(remark));
 
 export const resources = [
   ofAllNodes("CPU", "resources", async (nodes) => {
     const cores = distinct(nodes, "cores").map((number) => counted(number, "core")).join(" or ");
     const chart = await byNode(nodes, "cpu_cores", (value) => cpuPercent(value / 100), 100);
-    return ofProcesses(chart, nodes, cores && `100% is one core. A node has ${cores}.`);
+    return withRemark(chart, cores && `100% is one core. A node has ${cores}.`);
   }, { size: "third" }),
   ofAllNodes("Memory", "resources", async (nodes) => {
     const limits = distinct(nodes, "memory_limit_bytes").map(bytes).join(" or ");
-    return ofProcesses(await byNode(nodes, "memory_bytes", bytes), nodes, `Resident memory.${limits && ` The memory_limit is ${limits}.`}`);
+    return withRemark(await byNode(nodes, "memory_bytes", bytes), `Resident memory.${limits && ` The memory_limit is ${limits}.`}`);
   }, { size: "third" }),
   ofAllNodes("Data", "resources", (nodes) => byNode(nodes, "load_bytes", bytes), { size: "third", note: "Data files, and rows that are not flushed yet." }),
   ofAllNodes("Free disk", "resources", (nodes) => byNode(nodes, "disk_free_bytes", bytes), { size: "third" }),
