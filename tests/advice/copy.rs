@@ -75,7 +75,7 @@ fn a_new_table_is_that_of_the_clean_file_or_a_message_names_the_option() {
     ] {
         assert_eq!(result(file.as_bytes(), ""), clean, "{file}");
     }
-    for units in [",,persons,km²\n", "-,-,-,[km2]\n", "Number,Name,Inhabitants,Area\n,,,km²\n"] {
+    for units in [",,persons,km²\n", ",,-,-\n", "-,-,-,[km2]\n", "Number,Name,Inhabitants,Area\n,,,km²\n"] {
         let file = format!("id,city,people,area\n{units}1001,Köln,1200,2.0\n1002,Zürich,35,4.0\n");
         shell.write("t.csv", &file);
         let error = shell.error(&copy(""));
@@ -92,6 +92,8 @@ fn a_new_table_is_that_of_the_clean_file_or_a_message_names_the_option() {
         let option = between(&shell.ok(&copy("")), "is a number, set ", ".\n");
         assert!(result(file.as_bytes(), &format!("AND {option}")).0.contains("n int"), "{file}");
     }
+
+    assert!(result(b"id,n\n1,\"1,200\"\n", "AND DECIMALSEP = '.'").0.contains("n int"));
 
     let mixed = b"id,city\n1,K\xc3\xb6ln\n2,Z\xfcrich\n";
     shell.write("t.csv", mixed);

@@ -1,7 +1,7 @@
 //! Advice to write another statement.
 
 use super::{assert_says, between};
-use crate::harness::{admin_ok, wait_until};
+use crate::harness::{admin_ok, http, wait_until};
 use crate::shell::Shell;
 
 const USERS: &str =
@@ -204,5 +204,21 @@ fn advice_for_the_mistakes_of_a_first_hour_works() {
         ("CREATE SERVICE LEVEL slow", "authenticator: PasswordAuthenticator"),
     ] {
         assert_says(&error(statement), advice);
+    }
+}
+
+#[test]
+fn the_web_console_has_the_same_advice() {
+    let shell = Shell::start("advice-console", USERS);
+    for statement in [
+        "CREATE KEYSPACE a WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}",
+        "INSERT INTO ks.users (id, email) VALUES (2, \"bob\")",
+        "BEGIN TRANSACTION DELETE FROM ks.users WHERE id = 1; COMMIT TRANSACTION",
+    ] {
+        let body = serde_json::json!({ "statement": statement, "consistency": "ONE" }).to_string();
+        let headers = format!("Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len() + 2);
+        let (_, answer) = http(shell.cluster.address(0), "POST", "/v1/console", &headers).unwrap();
+        let answer: serde_json::Value = serde_json::from_str(&answer).unwrap();
+        assert_says(&shell.error(statement), answer["advice"].as_str().unwrap());
     }
 }

@@ -124,10 +124,12 @@ pub(super) fn first_item(text: &str) -> Option<Found> {
                 }
             }
             // The next line can also have the options of COPY. Any other line is the next item, or the data of FROM STDIN.
-            _ if is_copy && begins_line() && !["with", "and"].iter().any(|word| is_word(text, token, word)) => {
-                if copy::is_whole(&tokens.without_comments(first.start..last.end)) {
-                    return Some(found(last, last.end, true));
-                }
+            _ if is_copy
+                && begins_line()
+                && !["with", "and"].iter().any(|word| is_word(text, token, word))
+                && copy::is_whole(&tokens.without_comments(first.start..last.end)) =>
+            {
+                return Some(found(last, last.end, true));
             }
             _ => {}
         }

@@ -45,6 +45,8 @@ struct Candidate {
     grouped: Option<(String, char)>,
     /// Whether a whole number is not in groups of three digits, unlike many phone numbers and other codes.
     has_short_group: bool,
+    /// Whether an option says what the marks in numbers mean.
+    is_told: bool,
 }
 
 /// The types that still fit one field of a file, after the rows that were read so far.
@@ -78,6 +80,7 @@ impl Profile {
             has_zero_fraction: false,
             grouped: None,
             has_short_group: false,
+            is_told,
         };
         let candidates = types.iter().map(candidate).collect();
         Profile {
@@ -208,8 +211,11 @@ impl Candidate {
 
     /// Whether the marks within whole numbers separate thousands. Points and commas are as likely in addresses and lists.
     fn are_groups_thousands(&self) -> bool {
-        let is_told = self.style.spelling.thousands_mark.is_some();
-        self.grouped.as_ref().is_none_or(|(_, mark)| is_told || self.has_short_group && !matches!(mark, '.' | ','))
+        self.grouped.as_ref().is_none_or(|(_, mark)| match mark {
+            _ if self.style.spelling.thousands_mark == Some(*mark) => true,
+            '.' | ',' => self.is_told,
+            _ => self.has_short_group,
+        })
     }
 
     fn keeps_fraction(&mut self, cell: &Cell, value: &Value) -> bool {

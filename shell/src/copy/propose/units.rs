@@ -12,7 +12,7 @@ const ROWS_MAX: usize = 3;
 
 fn text_of(record: &Record, index: usize) -> Option<&str> {
     let cell = record.cells.get(index).filter(|cell| cell.kind == CellKind::Text)?;
-    Some(cell.text.trim()).filter(|text| !is_null_word(text) && *text != "-")
+    Some(cell.text.trim()).filter(|text| !is_null_word(text))
 }
 
 /// Whether the field with this index has a type other than text in these rows.
@@ -41,16 +41,17 @@ pub(super) fn check(rows: &[&Record], source: &dyn Source, options: &Options) ->
         if is_typed(&rows[count..], index, source, options) && !is_typed(&rows[count - 1..], index, source, options) {
             misfits.push(text);
         } else {
-            has_other_values = true;
+            has_other_values |= text != "-";
         }
     }
-    let Some(example) = misfits.first() else { return Ok(None) };
+    let Some(example) = misfits.iter().min_by_key(|text| **text == "-") else { return Ok(None) };
     let problem = format!(
         "line {} has {example} where the later rows have numbers or dates. If it names units or describes the columns, set SKIPROWS = {count}",
         rows[count - 1].line
     );
-    // One word among other values can also stand for a missing number.
-    if misfits.len() == 1 && has_other_values && !example.starts_with(['(', '[']) {
+    // Among other values, dashes or a single word can also stand for missing numbers.
+    if misfits.iter().filter(|text| **text != "-").count() <= 1 && has_other_values && !example.starts_with(['(', '['])
+    {
         return Ok(Some(format!("A column is text because {problem}.")));
     }
     Err(format!("{problem}. If it is data, set SKIPROWS = 0"))
