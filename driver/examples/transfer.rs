@@ -22,10 +22,14 @@ const TRANSFER: &str = "BEGIN TRANSACTION
     END IF
 COMMIT TRANSACTION";
 
+/// The values of the bind markers, by name.
 #[derive(Values)]
 pub struct Transfer<'a> {
+    /// The account that pays.
     pub payer: &'a str,
+    /// The account that is paid.
     pub payee: &'a str,
+    /// The amount, which must be positive.
     pub amount: i64,
 }
 
