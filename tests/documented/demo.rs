@@ -120,7 +120,7 @@ fn the_tour_can_be_left_and_taken_again() {
     let counts = tour.lines().filter_map(|line| line.strip_suffix(" delivered.")?.rsplit(' ').next()?.parse().ok());
     let delivered: Vec<u32> = counts.collect();
     assert!(delivered[1] >= delivered[0] + 2, "both missed writes have arrived as hints: {tour}");
-    let mut rest = tour.split_whitespace().collect::<String>();
+    let mut rest = tour.replace('│', "|").split_whitespace().collect::<String>();
     let waiting = "killed|…delivered…Node3isup…delivered";
     let own_copy = "Node2hasstopped…swift|40wren|1";
     let features = "ada|70bob|50…starling|Flockssing(1row…|insert|…|update|…|update|…Thatwasthetour";
