@@ -492,11 +492,11 @@ pub const SHOWN: &[(&str, &str)] = &[("docs/manual/clients/rust-starling.md", "d
 /// The budgets of words, as `wc -w` counts them: for the parts in docs/manual/SUMMARY.md without their generated pages, for the
 /// other pages in `docs`, and for the README.
 pub const WORDS_MAX: [(&str, usize); 7] = [
-    ("Start", 3_000),
-    ("Concepts", 4_000),
-    ("Build", 12_000),
+    ("Start", 2_850),
+    ("Concepts", 3_050),
+    ("Build", 11_200),
     ("Operate", 10_000),
-    ("Reference", 16_000),
+    ("Reference", 17_900),
     ("Internals", 30_000),
     ("README", 550),
 ];
