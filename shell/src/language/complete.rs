@@ -39,7 +39,7 @@ fn candidates(context: &Context<'_>) -> Vec<String> {
         ("SERIAL", 2) => context.keywords(["SERIAL", "LOCAL_SERIAL"]),
         ("PAGING" | "EXPAND" | "TRACING" | "ELAPSED" | "LOGINS", 1) => context.keywords(["ON", "OFF"]),
         ("STOP" | "KILL" | "START", 1) => context.keywords(["NODE"]),
-        ("ADD", 1) => [context.for_statement(), context.keywords(["NODE"])].concat(),
+        ("ADD", 1) => context.keywords(["IDENTITY", "NODE"]),
         ("FORMAT", 1) => context.keywords(["TABLE", "CSV", "JSON", "JSONL", "MARKDOWN"]),
         ("SHOW", 1) => context.keywords(["VERSION", "HOST", "SESSION", "TABLES", "VIEWS", "STREAMS"]),
         ("HELP", 1) => context.keywords(help::topics()),
