@@ -86,3 +86,20 @@ async fn a_session_recovers_after_every_node_has_moved() {
     .await;
     println!("The session has recovered after {:.1?}.", began.elapsed());
 }
+
+#[tokio::test]
+async fn a_prepared_schema_change_stays_in_its_keyspace() {
+    let cluster = Cluster::of("driver-prepared-keyspace", 1);
+    for version in [ProtocolVersion::V4, ProtocolVersion::V5] {
+        let session = Session::builder(cluster.contact_points()).protocol_version(version).connect().await.unwrap();
+        let (own, options) = (format!("own_{version:?}").to_lowercase(), QueryOptions::default());
+        let replication = "{'class': 'SimpleStrategy', 'replication_factor': 1}";
+        run(&session, &format!("CREATE KEYSPACE {own} WITH replication = {replication}; USE {own}")).await;
+        let create = session.prepare("CREATE TABLE t (k int PRIMARY KEY)").await.unwrap();
+        let describe = session.prepare("DESCRIBE TABLE t").await.unwrap();
+        run(&session, "USE system").await;
+        session.execute(&create, &[], &options).await.unwrap();
+        session.execute(&describe, &[], &options).await.unwrap();
+        run(&session, &format!("SELECT k FROM {own}.t")).await;
+    }
+}

@@ -31,6 +31,11 @@ impl Draft {
         Draft { user, address, keyspace: session.keyspace(), is_preparation, texts: Vec::new() }
     }
 
+    /// Notes that the request has a default keyspace of its own, in place of the connection's.
+    pub(crate) fn use_keyspace(&mut self, keyspace: Option<&Arc<str>>) {
+        self.keyspace = keyspace.cloned().or(self.keyspace.take());
+    }
+
     /// Adds the text of a statement.
     pub fn add_text(&mut self, text: &str) {
         if self.texts.len() < TEXTS_MAX {

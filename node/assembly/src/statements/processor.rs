@@ -137,10 +137,11 @@ impl QueryProcessor {
         }
         let statements = &self.context.statistics.statements;
         match request {
-            ClientRequest::Query { text, parameters } => {
+            ClientRequest::Query { text, mut parameters } => {
                 note_text(call, &text);
-                let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
-                let prepared = prepared::parse(cluster_state, keyspace.as_deref(), &text)?;
+                parameters.keyspace = parameters.keyspace.or_else(|| session.keyspace());
+                note(call, |draft| draft.use_keyspace(parameters.keyspace.as_ref()));
+                let prepared = prepared::parse(cluster_state, parameters.keyspace.as_deref(), &text)?;
                 call.statement = statements.of(&text, &prepared);
                 self.run(cluster_state, call, session, &prepared, parameters)
             }
@@ -160,6 +161,8 @@ impl QueryProcessor {
                 let mut entry = self.prepared.current(cluster_state, statements, &id)?;
                 note(call, |draft| draft.add_prepared(&entry.text));
                 call.statement = entry.statistics.take();
+                parameters.keyspace = entry.keyspace.take().or(parameters.keyspace);
+                note(call, |draft| draft.use_keyspace(parameters.keyspace.as_ref()));
                 parameters.descriptions = match metadata_id {
                     Some(known) if *known != entry.metadata_id[..] => ColumnMetadata::Changed(entry.metadata_id),
                     None if parameters.descriptions == ColumnMetadata::Omitted && !entry.columns_are_known() => {
@@ -276,7 +279,8 @@ impl QueryProcessor {
     ) -> Result<(), CqlError> {
         let bound = match bound {
             Operation::Truncate { statement, .. } | Operation::Other(statement) => {
-                return self.run_other(cluster_state, call, session, statement);
+                let keyspace = parameters.keyspace.clone().or_else(|| session.keyspace());
+                return self.run_other(cluster_state, call, session, keyspace, statement);
             }
             bound => bound,
         };
@@ -367,26 +371,27 @@ impl QueryProcessor {
         }
     }
 
-    /// Runs a statement that is about no data: DESCRIBE, LIST, and changes of schema and roles.
+    /// Runs a statement that is about no data: DESCRIBE, LIST, and changes of schema and roles. `keyspace` is the default for its names.
     fn run_other(
         &self,
         cluster_state: &ClusterState,
         call: &mut ClientCall,
         session: &Session,
+        keyspace: Option<Arc<str>>,
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
         let answer = match &*statement {
             Statement::Describe(wanted) => {
-                self.charged(call, || describe(cluster_state, session.keyspace().as_deref(), wanted))?
+                self.charged(call, || describe(cluster_state, keyspace.as_deref(), wanted))?
             }
             Statement::ListRoles(_)
             | Statement::ListUsers
             | Statement::ListSuperusers
             | Statement::ListPermissions(_) => {
-                self.charged(call, || self.list_roles(cluster_state, session, &statement))?
+                self.charged(call, || self.list_roles(cluster_state, session, keyspace.as_deref(), &statement))?
             }
-            other if is_of_roles(other) => return self.change_roles(cluster_state, call, session, statement),
-            _ => return self.change_schema(cluster_state, call, session, statement),
+            other if is_of_roles(other) => return self.change_roles(cluster_state, call, session, keyspace, statement),
+            _ => return self.change_schema(cluster_state, call, session, keyspace, statement),
         };
         call.take().respond(&self.context, answer);
         Ok(())

@@ -72,7 +72,7 @@ impl QueryProcessor {
         let request = if is_of_roles(&statement) {
             rehearsed_request(cluster, session, statement)?
         } else {
-            self.schema_request(cluster, session, statement, None)
+            self.schema_request(cluster, session, session.keyspace(), statement, None)
         };
         request.rehearse(metadata).map_err(refusal)
     }

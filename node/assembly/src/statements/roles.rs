@@ -59,9 +59,10 @@ impl QueryProcessor {
         cluster: &ClusterState,
         call: &mut ClientCall,
         session: &Session,
+        keyspace: Option<Arc<str>>,
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
-        let change = RolesStatement { actor: logged_in(cluster, session)?, keyspace: session.keyspace(), statement };
+        let change = RolesStatement { actor: logged_in(cluster, session)?, keyspace, statement };
         let password = change::plain_password(&change.statement)?.map(str::to_owned);
         // What fails now would fail later too, and nobody makes this node hash passwords who may not set them.
         change.apply(&cluster.metadata, Some(""))?;
@@ -134,13 +135,13 @@ impl QueryProcessor {
         &self,
         cluster: &ClusterState,
         session: &Session,
+        keyspace: Option<&str>,
         statement: &Statement,
     ) -> Result<ClientResponse, CqlError> {
         logged_in(cluster, session)?;
-        let (roles, keyspace) = (&cluster.metadata.roles, session.keyspace());
-        let list = session.with_grants(cluster, |grants| {
-            listing::list(roles, cluster.schema(), grants, statement, keyspace.as_deref())
-        })?;
+        let roles = &cluster.metadata.roles;
+        let list = session
+            .with_grants(cluster, |grants| listing::list(roles, cluster.schema(), grants, statement, keyspace))?;
         if list.rows.is_empty() {
             return Ok(ClientResponse::Void);
         }

@@ -30,13 +30,14 @@ impl QueryProcessor {
         cluster: &ClusterState,
         call: &mut ClientCall,
         session: &Session,
+        keyspace: Option<Arc<str>>,
         statement: Arc<Statement>,
     ) -> Result<(), CqlError> {
         session.with_grants(cluster, |grants| {
-            check_schema_change(grants, cluster.schema(), &statement, session.keyspace().as_deref())
+            check_schema_change(grants, cluster.schema(), &statement, keyspace.as_deref())
         })?;
         let (call, effect) = (call.take(), Arc::new(Mutex::new((SchemaEffect::Nothing, Vec::new()))));
-        let request = self.schema_request(cluster, session, statement, Some(effect.clone()));
+        let request = self.schema_request(cluster, session, keyspace, statement, Some(effect.clone()));
         let context = self.context.clone();
         let listener = move |outcome: Result<Arc<Metadata>, ChangeError>| {
             let (effect, warnings) = std::mem::replace(&mut *effect.lock(), (SchemaEffect::Nothing, Vec::new()));
@@ -59,10 +60,10 @@ impl QueryProcessor {
         &self,
         cluster: &ClusterState,
         session: &Session,
+        keyspace: Option<Arc<str>>,
         statement: Arc<Statement>,
         slot: Option<EffectSlot>,
     ) -> ChangeRequest {
-        let keyspace = session.keyspace();
         let (actor, is_unrestricted) = (session.role(), session.is_unrestricted());
         let new_uuid = random_uuid(self.context.platform.random(), self.context.platform.random());
         let datacenters: BTreeMap<String, usize> =

@@ -121,16 +121,12 @@ async fn run(reports: &Reports, session: Arc<Session>, input: &Input) -> Result<
     }
     let level = ConsistencyLevel::ALL_LEVELS.into_iter().find(|level| level.name() == input.consistency);
     let level = level.ok_or_else(|| wrong(format!("{} is not a consistency level", input.consistency)))?;
-    // Changes of the schema, GRANT and DESCRIBE look only at the session's keyspace. Each request has a new session.
-    if let Some(keyspace) = &input.keyspace {
-        session.set_keyspace(keyspace);
-    }
-    let text = input.statement.clone();
+    let (text, keyspace) = (input.statement.clone(), input.keyspace.as_deref().map(Arc::from));
     let page_size = Some(input.page_size.unwrap_or(ROWS_MAX).clamp(1, ROWS_MAX));
     let paging_state = input.paging_state.as_ref().map(|text| BASE64_STANDARD.decode(text)).transpose();
     let paging_state = paging_state.map_err(|_| wrong("paging_state has to be from an earlier answer".to_owned()))?;
     let paging_state = paging_state.map(bytes::Bytes::from);
-    let parameters = Parameters { page_size, paging_state, ..Parameters::new(level, BoundValues::NONE) };
+    let parameters = Parameters { page_size, paging_state, keyspace, ..Parameters::new(level, BoundValues::NONE) };
     let ((sender, response), node) = (oneshot::channel(), reports.node.clone());
     let ticket = ClientTicket { sink: Arc::new(Waiting(Mutex::new(Some(sender)))), request: 0 };
     node.open_account(&session);
