@@ -144,7 +144,7 @@ COMMIT TRANSACTION;"),
             RunWithRows(
                 4,
                 "SELECT sequence, operation, name, balance FROM tour.accounts_changes
-  WHERE shard = 0 AND sequence > 0;",
+  WHERE shard = 0 AND operation IN ('insert', 'update') ALLOW FILTERING;",
             ),
         ],
     },
