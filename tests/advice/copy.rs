@@ -69,9 +69,7 @@ fn a_new_table_is_that_of_the_clean_file_or_a_message_names_the_option() {
     for file in [
         "id,city,people,area\n1001.0,Köln,1200,2.0\n1002.0,Zürich,35,4.0\n",
         "id;city;people;area\n1001,00;Köln;1200;2,0\n1002,00;Zürich;35;4,0\n",
-        "id,city,people,area\n1 001,Köln,1 200,2.0\n1 002,Zürich,35,4.0\n",
-        "id,city,people,area\n1001,Köln,1\u{202f}200,2.0\n1002,Zürich,35,4.0\n",
-        "id,city,people,area\n1'001.0,Köln,1'200,2.0\n1'002.0,Zürich,35,4.0\n",
+        "id,city,people,area\n1'001.0,Köln,1200,2.0\n1'002.0,Zürich,35,4.0\n",
     ] {
         assert_eq!(result(file.as_bytes(), ""), clean, "{file}");
     }
@@ -87,7 +85,13 @@ fn a_new_table_is_that_of_the_clean_file_or_a_message_names_the_option() {
     assert_eq!(result(b"name,age\nAda,unknown\nBob,30\nEve,40\n", "").1.len(), 3);
     assert_says(&shell.ok(&copy("")), "line 2 has unknown");
 
-    for file in ["id,n\n1,123 456\n", "id,n\n1,\"1,234,567\"\n"] {
+    for file in [
+        "id,n\n1,123 456\n",
+        "id,n\n1,1 200\n2,35\n",
+        "id,n\n1,1\u{202f}200\n",
+        "id,n\n1,1'200\n",
+        "id,n\n1,\"1,234,567\"\n",
+    ] {
         assert!(result(file.as_bytes(), "").0.contains("n text"), "{file}");
         let option = between(&shell.ok(&copy("")), "is a number, set ", ".\n");
         assert!(result(file.as_bytes(), &format!("AND {option}")).0.contains("n int"), "{file}");

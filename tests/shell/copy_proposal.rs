@@ -120,3 +120,22 @@ fn parquet_keeps_its_types_and_is_checked() {
     shell.write("t.parquet", damaged);
     assert!(shell.error("COPY t FROM 't.parquet'").contains("checksum"));
 }
+
+#[test]
+fn grouped_digits_and_an_unusual_first_row_are_kept() {
+    let shell = start("copy-create-unusual");
+    for file in [
+        "id,phone\n1,22 123 456\n2,23 456 789\n",
+        "id,business,parts\n1,51 824 753 556,12 345 678\n2,53 004 085 616,7\n",
+        "name,born,died\nHomer,unknown,unknown\nAda,1815,1852\n",
+        "invoice,stock,item\nC536379,85123A,heart\n536365,71053,lantern\n",
+        "sku,qty\nA1,\n100,3\n200,4\n",
+        "code\nA1\n100\n200\n",
+        "postcode,house\nSW1A 1AA,10a\n75001,12\n",
+    ] {
+        let (header, rows) = file.split_once('\n').unwrap();
+        let mut rows: Vec<&str> = rows.lines().collect();
+        rows.sort_unstable();
+        assert_eq!(create(&shell, "t.csv", file, header).1, rows, "{file}");
+    }
+}

@@ -43,8 +43,6 @@ struct Candidate {
     has_zero_fraction: bool,
     /// The first whole number with marks between its thousands, and that mark.
     grouped: Option<(String, char)>,
-    /// Whether a whole number is not in groups of three digits, unlike many phone numbers and other codes.
-    has_short_group: bool,
     /// Whether an option says what the marks in numbers mean.
     is_told: bool,
 }
@@ -79,7 +77,6 @@ impl Profile {
             words: BTreeSet::new(),
             has_zero_fraction: false,
             grouped: None,
-            has_short_group: false,
             is_told,
         };
         let candidates = types.iter().map(candidate).collect();
@@ -199,22 +196,21 @@ impl Candidate {
         let plain = if is_plain { Ok(Some(text.into())) } else { self.style.spelling.plain_number(text, true) };
         let Ok(Some(plain)) = plain else { return false };
         let (whole, zeros) = plain.split_once('.').map_or((&plain[..], None), |(whole, zeros)| (whole, Some(zeros)));
-        let digits = whole.trim_start_matches('-').len();
         let marks = Vec::from_iter(text.trim_start_matches(['-', '\u{2212}']).matches(|c: char| !c.is_ascii_digit()));
         if self.grouped.is_none() && marks.len() > usize::from(zeros.is_some()) {
             self.grouped = marks[0].chars().next().map(|mark| (text.to_owned(), mark));
         }
-        self.has_short_group |= !digits.is_multiple_of(3);
         self.has_zero_fraction |= zeros.is_some();
         is_plain_integer(whole) && zeros != Some("")
     }
 
-    /// Whether the marks within whole numbers separate thousands. Points and commas are as likely in addresses and lists.
+    /// Whether an option says that the marks within whole numbers separate thousands. Phone numbers, addresses and lists have
+    /// the same groups, so the values alone prove nothing.
     fn are_groups_thousands(&self) -> bool {
         self.grouped.as_ref().is_none_or(|(_, mark)| match mark {
             _ if self.style.spelling.thousands_mark == Some(*mark) => true,
             '.' | ',' => self.is_told,
-            _ => self.has_short_group,
+            _ => false,
         })
     }
 

@@ -23,6 +23,11 @@ fn is_typed(rows: &[&Record], index: usize, source: &dyn Source, options: &Optio
     !matches!(profile.choose().0, CqlType::Text | CqlType::Boolean)
 }
 
+/// Whether a text is a code such as `A1` or `10a`. The digits in `m2` and in `[1/s]` belong to units.
+fn is_code(text: &str) -> bool {
+    !text.starts_with(['(', '[']) && text.replace("m2", "").replace("m3", "").contains(|c: char| c.is_ascii_digit())
+}
+
 /// Checks the first rows of a file, which `rows` begins with. Fails if they are probably no data, and returns a remark if that is
 /// only possible.
 pub(super) fn check(rows: &[&Record], source: &dyn Source, options: &Options) -> Result<Option<String>, String> {
@@ -49,9 +54,8 @@ pub(super) fn check(rows: &[&Record], source: &dyn Source, options: &Options) ->
         "line {} has {example} where the later rows have numbers or dates. If it names units or describes the columns, set SKIPROWS = {count}",
         rows[count - 1].line
     );
-    // Among other values, dashes or a single word can also stand for missing numbers.
-    if misfits.iter().filter(|text| **text != "-").count() <= 1 && has_other_values && !example.starts_with(['(', '['])
-    {
+    // Beside ordinary values, words and dashes can stand for missing numbers. A single column has nothing to compare with.
+    if has_other_values || fields().len() == 1 || misfits.iter().copied().any(is_code) {
         return Ok(Some(format!("A column is text because {problem}.")));
     }
     Err(format!("{problem}. If it is data, set SKIPROWS = 0"))
