@@ -80,6 +80,11 @@ pub(crate) fn is_whole(text: &str) -> bool {
     CopyStatement::parse(text).is_ok()
 }
 
+/// Whether the lines after a COPY statement may be its data.
+pub(crate) fn takes_data(text: &str) -> bool {
+    statement::reads_stdin(text)
+}
+
 /// Runs a COPY statement. `script` has the data of `FROM STDIN` if it is the standard input itself.
 pub(crate) async fn run(shell: &mut Shell, text: &str, script: &mut Script) -> Result<(), Failure> {
     if !(script.is_stdin() && statement::reads_stdin(text)) {

@@ -83,6 +83,21 @@ fn is_word(text: &str, token: Token, word: &str) -> bool {
     token.kind == TokenKind::Word && text[token.start..token.end].eq_ignore_ascii_case(word)
 }
 
+/// Whether a COPY without a semicolon ends before `rest`, which begins with the first token of a later line. Only the next item or
+/// the data of FROM STDIN ends it, so that a COPY with a mistake in its options does not run without them.
+fn ends_copy(statement: &str, rest: &str) -> bool {
+    let mut lexer = Lexer::new(rest);
+    let (first, second, third) = (lexer.next_token(), lexer.next_token(), lexer.next_token());
+    // FORMAT and CREATE are also the names of options.
+    let is_option = matches!(
+        (first.kind, second.kind, third.kind),
+        (TokenKind::Word, TokenKind::Eq, _) | (TokenKind::Comma, TokenKind::Word, TokenKind::Eq)
+    );
+    let goes_on = is_option || ["with", "and"].iter().any(|word| is_word(rest, first, word));
+    let is_item = STATEMENT_WORDS.iter().any(|word| is_word(rest, first, word)) || command::is_command(rest);
+    !goes_on && (is_item || copy::takes_data(statement)) && copy::is_whole(statement)
+}
+
 /// The first item of a text; `None` if it has only white space, comments and semicolons.
 pub(super) fn first_item(text: &str) -> Option<Found> {
     let mut tokens = Tokens::new(text);
@@ -123,11 +138,9 @@ pub(super) fn first_item(text: &str) -> Option<Found> {
                     return Some(found(last, last.end, true));
                 }
             }
-            // The next line can also have the options of COPY. Any other line is the next item, or the data of FROM STDIN.
             _ if is_copy
                 && begins_line()
-                && !["with", "and"].iter().any(|word| is_word(text, token, word))
-                && copy::is_whole(&tokens.without_comments(first.start..last.end)) =>
+                && ends_copy(&tokens.without_comments(first.start..last.end), &text[token.start..]) =>
             {
                 return Some(found(last, last.end, true));
             }
@@ -210,6 +223,18 @@ mod tests {
             items(&text),
             ["COPY t TO 'a' WITH HEADER = true", "SAMPLE", long, "SELECT 1", "COPY t FROM STDIN", "1"]
         );
+    }
+
+    #[test]
+    fn a_mistake_on_the_next_line_stays_a_part_of_copy() {
+        for first in ["COPY t FROM 'a'", "COPY t TO STDOUT WITH HEADER = true", "COPY t FROM STDIN"] {
+            for second in ["HEADER=true", ", DELIMITER='|'", "FORMAT = 'csv'", "CREATE = true"] {
+                let copy = format!("{first}\n  {second}");
+                assert_eq!(items(&format!("{copy};\nEXIT")), [copy.as_str(), "EXIT"]);
+            }
+        }
+        assert_eq!(items("COPY t TO 'a'\nWIHT HEADER = true;"), ["COPY t TO 'a'\nWIHT HEADER = true"]);
+        assert_eq!(items("COPY t TO 'a'\nFORMAT csv"), ["COPY t TO 'a'", "FORMAT csv"]);
     }
 
     #[test]
