@@ -38,6 +38,13 @@ struct State {
     is_closed: bool,
 }
 
+impl State {
+    fn first_member(&mut self) -> u8 {
+        let mut states = self.processes.iter_mut().map(|process| process.as_mut().map(Process::state)).zip(1..);
+        states.find(|(state, _)| *state != Some(NodeState::Left)).map_or(1, |(_, number)| number)
+    }
+}
+
 fn text(error: anyhow::Error) -> String {
     format!("{error:#}")
 }
@@ -59,6 +66,15 @@ impl Cluster {
 
     pub fn was_added(&self, number: u8) -> bool {
         self.files.added_marker(number).exists()
+    }
+
+    pub fn password_file(&self) -> PathBuf {
+        self.files.password_file()
+    }
+
+    /// The number of the first node that has not left the cluster.
+    pub fn first_member(&self) -> u8 {
+        self.lock().first_member()
     }
 
     pub fn ready_line(&self, number: u8) -> Option<String> {
@@ -87,18 +103,19 @@ impl Cluster {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn address(&self, number: u8) -> Ipv4Addr {
+    pub fn address(&self, number: u8) -> Ipv4Addr {
         Ipv4Addr::from_bits(self.first.to_bits() + u32::from(number) - 1)
     }
 
-    fn spawn(&self, state: &State, number: u8) -> Result<Process> {
+    fn spawn(&self, state: &mut State, number: u8) -> Result<Process> {
         ensure!(!state.is_closed, "the demo is ending");
         let address = self.address(number);
         if let Some(busy) = ports::check(address)? {
             bail!("node {number} needs {busy}, which another program uses. End that program, and try again");
         }
+        let seed = self.address(state.first_member());
         let mut command = Command::new(&self.program);
-        command.args(["demo-node", "--", &address.to_string(), &self.first.to_string()]).arg(self.files.data(number));
+        command.args(["demo-node", "--", &address.to_string(), &seed.to_string()]).arg(self.files.data(number));
         command.args(state.password.as_ref().map(|_| self.files.password_file()));
         Process::spawn(command, &self.files.log(number))
     }
@@ -124,7 +141,7 @@ impl DemoCluster for Cluster {
 
     fn start(&self, number: u8) -> Result<(), String> {
         let mut state = self.lock();
-        let process = self.spawn(&state, number).map_err(text)?;
+        let process = self.spawn(&mut state, number).map_err(text)?;
         state.processes[usize::from(number) - 1] = Some(process);
         Ok(())
     }
@@ -141,7 +158,7 @@ impl DemoCluster for Cluster {
         let mut state = self.lock();
         let number = u8::try_from(state.processes.len() + 1).ok().filter(|number| *number <= NODES_MAX);
         let number = number.ok_or_else(|| format!("a demo has at most {NODES_MAX} nodes"))?;
-        let process = self.spawn(&state, number).map_err(text)?;
+        let process = self.spawn(&mut state, number).map_err(text)?;
         state.processes.push(Some(process));
         let marker = self.files.added_marker(number);
         std::fs::write(&marker, "").map_err(|error| format!("{}: {error}", marker.display()))?;

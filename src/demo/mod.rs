@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use starling_node::server::StopSignals;
 use starling_node::settings::Settings;
-use starling_shell::demo::{DemoCluster, NodeState, login_advice};
+use starling_shell::demo::{DemoCluster, NodeState, is_wrong_password, login_advice};
 use tokio::signal::unix::{SignalKind, signal};
 
 use cluster::{Cluster, NODES_MAX};
@@ -82,7 +82,7 @@ pub fn run(arguments: &DemoArguments) -> Result<i32> {
 }
 
 /// Starts the nodes, and prints how to reach them.
-async fn start(arguments: &DemoArguments, cluster: &Cluster) -> Result<()> {
+async fn start(arguments: &DemoArguments, cluster: &Arc<Cluster>) -> Result<()> {
     let (wanted, others): (Vec<_>, Vec<_>) =
         cluster.nodes().into_iter().partition(|node| node.number <= arguments.nodes || cluster.was_added(node.number));
     if let Some(busy) = wanted.iter().find_map(|node| ports::check(node.address).transpose()) {
@@ -101,22 +101,35 @@ async fn start(arguments: &DemoArguments, cluster: &Cluster) -> Result<()> {
     for node in &wanted {
         writeln!(messages, "{}", ready_line(cluster, node.number).await?)?;
     }
-    writeln!(messages, "The cluster's web page is at http://{}:{}/", arguments.listen, Settings::default().admin_port)?;
+    let first = cluster.first_member();
+    let address = cluster.address(first);
+    writeln!(messages, "The cluster's web page is at http://{address}:{}/", Settings::default().admin_port)?;
     for node in others {
         writeln!(messages, "Node {0} of this data directory is stopped. START NODE {0} starts it.", node.number)?;
     }
     if let Some(login) = cluster.superuser() {
-        writeln!(messages, "{}", login_advice(arguments.listen, &login))?;
+        let (asked, tried) = (cluster.clone(), login.clone());
+        let is_refused =
+            move || asked.report(first, "/v1/status", &tried).is_err_and(|error| is_wrong_password(&error));
+        if !is_new && tokio::task::spawn_blocking(is_refused).await? {
+            let file = cluster.password_file();
+            writeln!(messages, "The superuser's password has changed. Put the new password into {}.", file.display())?;
+        } else {
+            writeln!(messages, "{}", login_advice(address, &login))?;
+        }
     }
     Ok(())
 }
 
-/// Waits until a node accepts clients. Fails as soon as any node has failed, because this node may be waiting for that node.
+/// Waits until a node accepts clients, or turns out to have left the cluster. Fails as soon as any node has failed, because this
+/// node may be waiting for that node.
 async fn ready_line(cluster: &Cluster, number: u8) -> Result<String> {
     loop {
         for node in cluster.nodes() {
-            if let NodeState::Failed(reason) = node.state {
-                bail!("node {}: {reason}", node.number);
+            match node.state {
+                NodeState::Failed(reason) => bail!("node {}: {reason}", node.number),
+                NodeState::Left if node.number == number => return Ok(format!("Node {number} has left the cluster.")),
+                _ => {}
             }
         }
         if let Some(line) = cluster.ready_line(number) {
@@ -135,7 +148,7 @@ async fn serve(arguments: &DemoArguments, cluster: &Arc<Cluster>, signals: &mut 
         };
     }
     if !(std::io::stdin().is_terminal() && std::io::stdout().is_terminal()) {
-        let first = arguments.listen;
+        let first = cluster.address(cluster.first_member());
         eprintln!(
             "No terminal, so no shell: `starling shell {first}` connects. The cluster runs until it is terminated."
         );

@@ -13,6 +13,8 @@ use starling_shell::demo::NodeState;
 
 /// So much of the end of a log is searched for the reason of a failure.
 const LOG_TAIL_BYTES: u64 = 8 << 10;
+/// A node logs this at the end of its decommission, and whenever it is started afterwards.
+const HAS_LEFT: &str = "this node has left the cluster";
 
 pub struct Process {
     child: Child,
@@ -58,6 +60,7 @@ impl Process {
             (None, Some(_)) => NodeState::Stopping,
             (None, None) if self.ready_line.get().is_some() => NodeState::Up,
             (None, None) => NodeState::Starting,
+            (Some(_), _) if self.log_tail().is_some_and(|tail| tail.contains(HAS_LEFT)) => NodeState::Left,
             (Some(_), Some(Signal::KILL)) => NodeState::Killed,
             (Some(status), None) if !status.success() => {
                 NodeState::Failed(self.last_error().unwrap_or_else(|| format!("its process has ended with {status}")))
@@ -77,12 +80,16 @@ impl Process {
 
     /// The message with which the node has exited.
     fn last_error(&self) -> Option<String> {
+        self.log_tail()?.rsplit_once("\nstarling: ").map(|(_, message)| message.trim_end().to_owned())
+    }
+
+    /// The end of what this process has logged, after a line break.
+    fn log_tail(&self) -> Option<String> {
         let mut file = File::open(&self.log).ok()?;
         let start = file.metadata().ok()?.len().saturating_sub(LOG_TAIL_BYTES).max(self.log_start);
         let mut tail = Vec::new();
         file.seek(SeekFrom::Start(start)).and_then(|_| file.read_to_end(&mut tail)).ok()?;
-        let tail = format!("\n{}", String::from_utf8_lossy(&tail));
-        tail.rsplit_once("\nstarling: ").map(|(_, message)| message.trim_end().to_owned())
+        Some(format!("\n{}", String::from_utf8_lossy(&tail)))
     }
 }
 

@@ -179,3 +179,46 @@ fn the_next_demo_has_the_added_node_and_the_same_password() {
     assert_eq!((code, again.matches("ready host_id=").count()), (Some(0), 3), "{again}");
     assert!(again.contains(advice) && again.contains(" ada |") && again.contains("Starling demo"), "{again}");
 }
+
+#[test]
+fn a_decommissioned_node_is_left_out() {
+    let cluster = Cluster::new("demo-left");
+    let kept = cluster.folder().join("kept");
+    let start = |more: &[&str]| {
+        Demo::start(&cluster, cluster.folder(), &[&["--data-dir", kept.to_str().unwrap()][..], more].concat())
+    };
+    assert_eq!(start(&["-e", "ADD NODE"]).finish().0, Some(0));
+    let mut demo = start(&[]);
+    wait_until("all nodes are ready", || fs::read_to_string(&demo.output).unwrap().contains("No terminal"));
+    let first = cluster.address(0).to_string();
+    let left = Command::new(program()).args(["admin", "--host", &first, "decommission"]).output().unwrap();
+    assert!(left.status.success(), "{left:?}");
+    assert!(demo.terminate().success());
+
+    let (code, printed) = start(&["-e", "NODES; ADD NODE; LOGINS ON; START NODE 1"]).finish();
+    assert_eq!(code, Some(1), "{printed}");
+    for expected in ["| left ", "Node 4 has joined", " -u cassandra -p ", "has left the cluster. ADD NODE adds"] {
+        assert!(printed.contains(expected), "{expected}: {printed}");
+    }
+}
+
+#[test]
+fn a_changed_password_is_given_to_the_demo_as_advised() {
+    let cluster = Cluster::new("demo-password");
+    let kept = cluster.folder().join("kept");
+    let run = |script: &str| {
+        let arguments = ["--login", "--data-dir", kept.to_str().unwrap(), "-e", script];
+        Demo::start(&cluster, cluster.folder(), &arguments).finish()
+    };
+    let (code, printed) = run(
+        "ALTER ROLE cassandra WITH PASSWORD = 'a-new-password'; NODES; LOGIN cassandra 'a-new-password'; START NODE 2",
+    );
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(printed.contains("Run LOGIN cassandra") && !printed.contains("STARLING_PASSWORD"), "{printed}");
+
+    let (file, (code, printed)) = (kept.join("superuser_password"), run("NODES"));
+    assert_eq!(code, Some(2), "{printed}");
+    assert!(printed.contains(file.to_str().unwrap()) && !printed.contains(" -u cassandra -p "), "{printed}");
+    fs::write(file, "a-new-password\n").unwrap();
+    assert_eq!(run("LIST ROLES").0, Some(0));
+}

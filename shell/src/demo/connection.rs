@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 use starling_driver::{DriverError, SessionBuilder};
 
-use super::{DemoCluster, DemoNode, NodeState};
+use super::{DemoCluster, DemoNode, NodeState, is_wrong_password};
 use crate::error_text::Failure;
 use crate::run::Shell;
 use crate::settings::Settings;
@@ -26,10 +26,17 @@ pub(crate) struct Demo {
     pub(super) superuser: LoginArgs,
 }
 
+/// The message for a role whose password is no longer the one that the demo knows.
+fn ask_for_login(login: &LoginArgs) -> String {
+    let role = login.username.as_deref().unwrap_or_default();
+    format!("The password of {role} has changed. Run LOGIN {role} to give the demo the new password.")
+}
+
 impl Demo {
     pub(super) fn new(cluster: Arc<dyn DemoCluster>) -> Demo {
         let superuser = cluster.superuser().unwrap_or_default();
-        Demo { cluster, node: 1, login: superuser.clone(), superuser }
+        let node = cluster.nodes().iter().find(|node| node.state != NodeState::Left).map_or(1, |node| node.number);
+        Demo { cluster, node, login: superuser.clone(), superuser }
     }
 
     /// Follows the command LOGIN, which may also bring a new password of the superuser.
@@ -58,6 +65,11 @@ impl Demo {
         found.ok_or_else(|| format!("There is no node {number}. The last node is node {count}, and ADD NODE adds one."))
     }
 
+    /// The nodes that have not left the cluster.
+    pub(super) fn remaining_nodes(&self) -> Vec<DemoNode> {
+        self.cluster.nodes().into_iter().filter(|node| node.state != NodeState::Left).collect()
+    }
+
     pub(super) fn nodes_up(&self) -> Vec<DemoNode> {
         self.cluster.nodes().into_iter().filter(|node| node.state == NodeState::Up).collect()
     }
@@ -66,7 +78,8 @@ impl Demo {
     pub(super) async fn report(&self, number: u8, path: &'static str) -> Result<Value, String> {
         let (cluster, login) = (self.cluster.clone(), self.superuser.clone());
         let asking = tokio::task::spawn_blocking(move || cluster.report(number, path, &login));
-        asking.await.map_err(|error| error.to_string())?
+        let report = asking.await.map_err(|error| error.to_string())?;
+        report.map_err(|error| if is_wrong_password(&error) { ask_for_login(&self.superuser) } else { error })
     }
 }
 
@@ -83,12 +96,18 @@ impl Shell {
         if own.is_some() && self.session.is_connected() {
             return Ok(());
         }
-        let node = own.or(up.first()).ok_or("No node is up. START NODE 1 starts the first node.")?;
+        let node = own.or(up.first()).ok_or_else(|| {
+            let first = demo.remaining_nodes().first().map_or(1, |node| node.number);
+            format!("No node is up. START NODE {first} starts the first node.")
+        })?;
         // The settings change even if the login fails, so that LOGIN reaches this node.
         (self.settings.builder, self.settings.host) = (demo.builder(node)?, node.address.to_string());
         self.settings.role.clone_from(&demo.login.username);
         self.logins += 1;
-        self.reconnect().await?;
+        match self.reconnect().await {
+            Err(error) if is_wrong_password(&error.to_string()) => return Err(ask_for_login(&demo.login).into()),
+            connected => connected?,
+        }
         if demo.node != node.number {
             self.tell(&format!("The shell now talks to node {}.", node.number));
             demo.node = node.number;

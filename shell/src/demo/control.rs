@@ -42,14 +42,15 @@ impl Demo {
     }
 
     pub(super) fn numbers_not_up(&self) -> Vec<u8> {
-        self.cluster.nodes().iter().filter(|node| node.state != NodeState::Up).map(|node| node.number).collect()
+        self.remaining_nodes().iter().filter(|node| node.state != NodeState::Up).map(|node| node.number).collect()
     }
 
     async fn wait_for_end(&self, number: u8) -> Result<(), Failure> {
         wait_until(&format!("node {number} has ended"), async || Ok(self.node(number)?.process_id.is_none())).await
     }
 
-    /// Starts the nodes that have no process, and waits until the next statement can count on all these nodes.
+    /// Starts the nodes that have no process, and waits until the next statement can count on all these nodes. A node
+    /// that has left the cluster ends again at once.
     async fn bring_up(&self, numbers: &[u8]) -> Result<(), Failure> {
         for node in self.select(numbers)? {
             if node.state == NodeState::Stopping {
@@ -64,7 +65,7 @@ impl Demo {
                 DemoNode { state: NodeState::Failed(reason), log, .. } => {
                     Err(format!("Node {number} has failed: {reason}\nIts log is {}.", log.display()).into())
                 }
-                node => Ok(node.state == NodeState::Up),
+                node => Ok(matches!(node.state, NodeState::Up | NodeState::Left)),
             };
             wait_until(&format!("node {number} is up"), is_up).await?;
         }
@@ -110,6 +111,9 @@ impl Shell {
         let nodes = demo.select(numbers)?;
         demo.bring_up(numbers).await?;
         for DemoNode { number, state, .. } in nodes {
+            if demo.node(number)?.state == NodeState::Left {
+                return Err(format!("Node {number} has left the cluster. ADD NODE adds a new node.").into());
+            }
             self.tell(&format!("Node {number} {} up.", if state == NodeState::Up { "was already" } else { "is" }));
         }
         self.follow_demo().await
@@ -134,7 +138,7 @@ impl Shell {
 
     pub(super) async fn set_logins(&mut self, change: Option<bool>) -> Result<(), Failure> {
         let mut demo = self.the_demo()?;
-        let numbers: Vec<u8> = demo.cluster.nodes().iter().map(|node| node.number).collect();
+        let numbers: Vec<u8> = demo.remaining_nodes().iter().map(|node| node.number).collect();
         if let Some(are_required) = change.filter(|wanted| *wanted != demo.cluster.superuser().is_some()) {
             self.tell("Restarting all nodes.");
             // Nothing is awaited until all nodes have their signal, so Ctrl-C cannot leave some nodes with the old setting.

@@ -45,6 +45,7 @@ fn state_name(state: &NodeState) -> &'static str {
         NodeState::Stopping => "stopping",
         NodeState::Stopped => "stopped",
         NodeState::Killed => "killed",
+        NodeState::Left => "left",
         NodeState::Failed(_) => "failed",
     }
 }

@@ -69,14 +69,16 @@ pub enum NodeState {
     Stopped,
     /// The demo has killed it.
     Killed,
+    /// It has ended because it has left the cluster.
+    Left,
     /// It has ended for this reason, and not by a command of the demo.
     Failed(String),
 }
 
-/// Runs the shell of a demo, on node 1, and returns its exit code. The file `-` is standard input.
+/// Runs the shell of a demo, on its first node, and returns its exit code. The file `-` is standard input.
 pub fn run(cluster: Arc<dyn DemoCluster>, execute: Option<String>, file: Option<PathBuf>) -> i32 {
     let demo = Demo::new(cluster);
-    let Some(first) = demo.cluster.nodes().into_iter().next() else { return crate::fail("the demo has no node") };
+    let Ok(first) = demo.node(demo.node) else { return crate::fail("the demo has no node") };
     let arguments = ShellArgs { execute, file, ..demo.arguments(&first) };
     crate::run_with(arguments.into(), Some(demo))
 }
@@ -88,6 +90,11 @@ pub fn login_advice(address: Ipv4Addr, superuser: &LoginArgs) -> String {
         "Logins are on. Drivers and the web page take the same role and password as this:\n  \
          starling shell {address} -u {role} -p {password}"
     )
+}
+
+/// Whether an error of a node says that it has refused a password.
+pub fn is_wrong_password(error: &str) -> bool {
+    error.contains("password are incorrect")
 }
 
 impl Shell {

@@ -24,6 +24,8 @@ const KEYSPACE_QUERY: &str = "SELECT keyspace_name FROM system_schema.keyspaces 
 struct Tour<'a> {
     shell: &'a mut Shell,
     demo: Demo,
+    /// The numbers of the nodes other than the last.
+    others: Vec<u8>,
     /// The node that is killed.
     last: DemoNode,
     /// The nesting of scripts, as for SOURCE.
@@ -33,13 +35,15 @@ struct Tour<'a> {
 impl Shell {
     pub(super) async fn tour(&mut self, depth: usize) -> Result<(), Failure> {
         let demo = self.the_demo()?;
-        let last = demo.cluster.nodes().pop().filter(|node| node.number >= NODES_MIN).ok_or_else(|| {
+        let mut nodes = demo.remaining_nodes();
+        let last = nodes.pop().filter(|_| nodes.len() + 1 >= usize::from(NODES_MIN)).ok_or_else(|| {
             format!(
                 "The tour needs {NODES_MIN} nodes, so that a majority survives the loss of one. ADD NODE adds a node."
             )
         })?;
+        let others = nodes.iter().map(|node| node.number).collect();
         let consistency = self.consistency;
-        let outcome = Tour { shell: self, demo, last, depth }.take().await;
+        let outcome = Tour { shell: self, demo, others, last, depth }.take().await;
         if std::mem::replace(&mut self.consistency, consistency) != consistency {
             self.tell(&format!("The consistency level is {consistency} again."));
         }
@@ -79,7 +83,7 @@ impl Tour<'_> {
     }
 
     async fn perform(&mut self, part: &Part) -> Result<(), Failure> {
-        let (demo, last) = (&self.demo, &self.last);
+        let (demo, first, last) = (&self.demo, self.others[0], &self.last);
         match *part {
             Part::Say(text) => self.say(text),
             Part::Run(statement) => self.run(statement).await?,
@@ -87,7 +91,7 @@ impl Tour<'_> {
                 // The count alone could be reached by the hints of an earlier tour. By the time that a node is known to be
                 // down, the writes to it have timed out.
                 let are_stored = async || {
-                    let status = demo.report(1, "/v1/status").await?;
+                    let status = demo.report(first, "/v1/status").await?;
                     Ok(members(&status, "nodes", last).any(|member| member["state"] == "DN")
                         && Hints::of(demo).await?.waiting_for(last) >= count)
                 };
@@ -127,11 +131,11 @@ impl Tour<'_> {
     }
 
     fn filled(&self, text: &str) -> String {
-        let count = self.last.number;
-        text.replace("{last}", &count.to_string())
+        let count = self.others.len() + 1;
+        text.replace("{last}", &self.last.number.to_string())
             .replace("{count}", &count.to_string())
             .replace("{quorum}", &(count / 2 + 1).to_string())
-            .replace("{others}", &list(1..count))
+            .replace("{others}", &list(self.others.iter().copied()))
     }
 
     fn say(&self, text: &str) {
