@@ -67,7 +67,8 @@ def configure(space: Workspace, version: str, folder: Path, host: str, ring: lis
     tokens = (2**60 * step + 2**60 // len(ring) * ring.index(host) + 1 for step in range(-8, 8))
     settings += f"num_tokens: 16\ninitial_token: {','.join(map(str, tokens))}\nauto_bootstrap: false\n"
     settings += "commitlog_sync_period: 10s\n" if sync == "periodic" else ""
-    settings += "accord: {enabled: true}\n" if version == "cassandra-6" else ""
+    # The first transactions of a cold JVM can take longer than the default timeout.
+    settings += "accord: {enabled: true}\nwrite_request_timeout: 60s\n" if version == "cassandra-6" else ""
     # Java looks names up in this file, and never in the network.
     hosts = space.file(f"127.0.0.1 localhost {socket.gethostname()}\n", ".hosts")
     with socket.create_server(("127.0.0.1", 0)) as free:
