@@ -52,7 +52,7 @@ fn what_people_type_has_the_words_of_the_text() {
     for (option, text, typed) in [
         ("french", "élève école hôpital cœur Noël français", "eleve ecole hopital coeur noel francais"),
         ("french", "Élèves, écoles, hôpitaux, mangées, premières", "eleve ecole hopital manger premier"),
-        ("french", "C'est l’été qu'il préfère", "il prefere l'ete"),
+        ("french", "C'est l’été qu'il préfère", "l'ete il prefere"),
         ("portuguese", "informação coração possível você pão", "informacao coracao possivel voce pao"),
         ("portuguese", "informações nações aviões possíveis", "informacao nacao aviao possivel"),
         ("spanish", "economía información canción comió precios", "economia informacion canciones comer precio"),
@@ -77,6 +77,40 @@ fn what_people_type_has_the_words_of_the_text() {
     ] {
         assert_eq!(words(option, text), expected);
     }
+}
+
+#[test]
+fn a_word_that_resembles_a_stop_word_is_kept() {
+    for (option, text, expected) in [
+        ("italian", "Sara faro", "sar|far"),
+        ("catalan", "mes", "mes"),
+        ("german", "Uber über", "uber|uber"),
+        ("spanish", "seria", "seri"),
+        ("french", "fumes été ete", "fum|ete|ete"),
+        // Both spellings are stop words.
+        ("spanish", "él el", ""),
+    ] {
+        assert_eq!(words(option, text), expected, "{option}");
+    }
+}
+
+#[test]
+fn the_forms_of_a_word_match_each_other() {
+    for (option, groups) in [
+        ("spanish", "cambiar cambio, estudiar estudio, hablar hablaré hablaría, vivir viví, cafetería cafeteria"),
+        ("portuguese", "mão mãos maos, cara caras, pão pães paes"),
+        ("italian", "respiro respiri, libero libera, parlare parlerò, qualità qualita"),
+        ("dutch", "officieel officiële officiele"),
+        ("french", "étudier étudié etudie, sécurité securite, envoyé envoye"),
+        ("catalan", "català catalana"),
+    ] {
+        let schema = schema(option);
+        for group in groups.split(", ") {
+            let terms = Vec::from_iter(group.split(' ').map(|form| words_in(&schema, form)));
+            assert!(terms.iter().all(|term| !term.is_empty() && *term == terms[0]), "{group}: {terms:?}");
+        }
+    }
+    assert_ne!(words("spanish", "serie"), words("spanish", "ser"));
 }
 
 #[test]

@@ -1,74 +1,97 @@
-//! Stems a word so that its accents make no difference: `informacao` finds `informação`, and the other way round.
+//! Stems a word so that it can be found without its accents: `informacao` finds `informação`, and the other way round.
 //!
-//! The accents are removed first, so both spellings have the same stem. But a stemmer knows an ending only with its accents, and would
-//! then leave it on the word. So the common endings get their accents back before the stemmer sees the word.
+//! The stemmer gets the word as it is written, and the accents are removed from the stem. So words with the same Snowball stem always
+//! match. A stemmer knows an ending only with its accents, so a word without any accent first gets back the accents of its ending.
 
 use frostem::{Algorithm, Stemmer};
 
 use crate::schema::index::analyzer::to_ascii;
 
-/// The languages in which people leave out accents, each with its endings. In the other languages, a letter with an accent is a letter
-/// of its own, or the stemmer removes the accent.
+/// The languages in which people leave out accents, each with its endings and its trims. In the other languages, a letter with an
+/// accent is a letter of its own, or the stemmer removes the accent.
 ///
-/// The longest ending that fits is used, so an ending without accents is an exception from a shorter one. `plural>singular` also
-/// replaces a plural that would get another stem than its singular.
-const ENDINGS: [(Algorithm, &str); 8] = [
+/// An ending belongs here only if correct words almost never have it without accents, because such words would lose their other
+/// forms. The longest ending that fits is used, so an ending without accents is an exception from a shorter one.
+///
+/// A trim joins the stems that the stemmer gives to two spellings, or to a singular and its plural. `old>new` replaces the end of a
+/// stem, and `old` removes it. The first trim that fits is used.
+const LANGUAGES: [(Algorithm, &str, &str); 8] = [
     (
         Algorithm::Catalan,
-        "ació ció ència ències ària àries atòria atòries íssim íssima íssimes íssims ístic arà aràs aré irà iràs iré àvem àveu íem íeu \
-         aríem aríeu iríem iríeu àrem àreu írem íreu éssiu íssiu",
+        "ació cció ició nció oció pció rció ució nuncio inicio ficio gocio socio ància àncies ístic",
+        "",
     ),
-    (Algorithm::Dutch, ""),
-    (Algorithm::English, ""),
-    (Algorithm::French, "ée ées ité ités ière ières ièrement èrent"),
-    (Algorithm::German, ""),
-    (Algorithm::Italian, "erà irà irò"),
+    (Algorithm::Dutch, "ciële ntiële triële café cafés comité", ""),
+    (Algorithm::English, "", ""),
+    (
+        Algorithm::French,
+        "ée ées ité ités ière ières ièrement èrent ccès xcès ogrès ngrès procès décès \
+         duite duites faite faites terdite terdites posite plicite llicite",
+        "bli>bl pli>pl ci>c di>d fi>f ay>ai oy>oi uy>ui",
+    ),
+    (Algorithm::German, "café cafés", ""),
+    (Algorithm::Italian, "bilità icità ività novità sanità verità plicita", "it"),
     (
         Algorithm::Portuguese,
-        "ão ões>ão ação ações>ação ução uções>ução ável áveis ível íveis>ível ência ências ância ará erá irá eira arás erás irás eiras \
-         ámos ávamos áramos éramos íramos ássemos êssemos íssemos íamos aríamos eríamos iríamos íeis aríeis eríeis iríeis áreis éreis \
-         íreis ásseis ésseis ísseis",
+        "ão ãos ães ões ação ações ução uções ável áveis ível íveis ência ências ância âncias íamos aríamos eríamos iríamos \
+         buído buída buídos buídas cluído cluída cluídos cluídas ruído ruída ruídos ruídas tuído tuída tuídos tuídas diferencia",
+        "põ>põ õ>ã ável>áv ível>ív",
     ),
     (
         Algorithm::Spanish,
-        "ía ías ían íamos ió ios>ió arán erán irán ábamos áis éis ncia ncias aria arias ario arios eria erias erio erios",
+        "ería erías arían erían irían íamos aríamos eríamos iríamos ábamos éis \
+         arteria arterias bacteria bacterias feria ferias materia materias miseria miserias seria serias",
+        "i",
     ),
 ];
+
+/// A trim removes an end only if this many letters remain. Shorter stems would join unrelated words, such as Spanish `serie` and `ser`.
+const TRIMMED_LETTERS_MIN: usize = 4;
 
 /// A stemmer that ignores accents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PlainStemmer {
     pub algorithm: Algorithm,
-    /// Each ending without its accents, and what the stemmer gets in its place. The longest comes first.
+    /// Each ending without and with its accents. The longest comes first.
     endings: Vec<(String, &'static str)>,
+    /// Each end of a stem, and its replacement.
+    trims: Vec<(&'static str, &'static str)>,
 }
 
 impl PlainStemmer {
     /// `None` if the language needs its accents.
     pub fn of(algorithm: Algorithm) -> Option<PlainStemmer> {
-        let (_, endings) = ENDINGS.iter().find(|(known, _)| *known == algorithm)?;
-        let pairs = endings.split_whitespace().map(|ending| ending.split_once('>').unwrap_or((ending, ending)));
-        let mut endings = Vec::from_iter(pairs.map(|(typed, stemmed)| (to_ascii(typed), stemmed)));
+        let &(_, endings, trims) = LANGUAGES.iter().find(|(known, ..)| *known == algorithm)?;
+        let mut endings = Vec::from_iter(endings.split_whitespace().map(|ending| (to_ascii(ending), ending)));
         endings.sort_by_key(|(plain, _)| std::cmp::Reverse(plain.len()));
-        Some(PlainStemmer { algorithm, endings })
+        let trims = trims.split_whitespace().map(|trim| trim.split_once('>').unwrap_or((trim, ""))).collect();
+        Some(PlainStemmer { algorithm, endings, trims })
     }
 
     /// Replaces a word by its stem, which has no accents.
     pub fn stem(&self, word: &mut String) {
-        self.remove_accents(word);
-        if let Some((plain, ending)) = self.endings.iter().find(|(plain, _)| word.ends_with(plain.as_str())) {
+        if let Some((plain, ending)) = self.endings.iter().find(|(plain, _)| word.ends_with(plain.as_str()))
+            && (word.is_ascii() || self.without_accents(word) == *word)
+        {
             word.replace_range(word.len() - plain.len().., ending);
         }
         stem(self.algorithm, word);
-        self.remove_accents(word);
+        if let Some(&(old, new)) = self.trims.iter().find(|(old, _)| word.ends_with(*old)) {
+            let start = word.len() - old.len();
+            if !new.is_empty() || word[..start].chars().count() >= TRIMMED_LETTERS_MIN {
+                word.replace_range(start.., new);
+            }
+        }
+        if !word.is_ascii() {
+            *word = self.without_accents(word);
+        }
     }
 
     /// Spanish keeps its `ñ`, which tells `año` from `ano`.
-    pub fn remove_accents(&self, word: &mut String) {
+    pub fn without_accents(&self, word: &str) -> String {
         match self.algorithm {
-            _ if word.is_ascii() => {}
-            Algorithm::Spanish => *word = Vec::from_iter(word.split('ñ').map(to_ascii)).join("ñ"),
-            _ => *word = to_ascii(word),
+            Algorithm::Spanish => Vec::from_iter(word.split('ñ').map(to_ascii)).join("ñ"),
+            _ => to_ascii(word),
         }
     }
 }

@@ -59,13 +59,11 @@ impl Language {
     fn filters(self, version: u8) -> Vec<WordFilter> {
         let apostrophes = self.apostrophes().filter(|filter| version > 1 || *filter == WordFilter::CatalanElision);
         let (mut stop_words, plain) = (self.stop_words(), PlainStemmer::of(self.stemmer).filter(|_| version > 1));
-        // A stop word is dropped with and without its accents. Another word with the same letters stays, as `té` beside `te`.
+        // A stop word with accents is dropped only if it is also a stop word without them. Otherwise both spellings are kept, because
+        // the plain spelling can be another word: Italian has `sarà` and `Sara`.
         if let (Some(WordFilter::Stop(words)), Some(stemmer)) = (&mut stop_words, &plain) {
-            let mut without_accents = words.clone();
-            without_accents.iter_mut().for_each(|word| stemmer.remove_accents(word));
-            words.append(&mut without_accents);
-            words.sort_unstable();
-            words.dedup();
+            let all = words.clone();
+            words.retain(|word| all.binary_search(&stemmer.without_accents(word)).is_ok());
         }
         let stem = plain.map_or(WordFilter::Stem(self.stemmer), WordFilter::PlainStem);
         [Some(self.lower_case()), apostrophes, stop_words, Some(stem)].into_iter().flatten().collect()
