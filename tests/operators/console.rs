@@ -55,6 +55,18 @@ fn completion_knows_keywords_and_the_schema() {
     assert_eq!(post(&cluster, "/v1/console", "", &wrong_page).0, 400);
 }
 
+#[test]
+fn a_script_can_have_hash_comments_and_consistency_commands() {
+    let cluster = Cluster::of("console-split", 1);
+    let batch = "BEGIN BATCH INSERT 1; INSERT 2; APPLY BATCH";
+    let select = "SELECT '# a',\nconsistency\nFROM t";
+    let script = format!("# it's; é\nCONSISTENCY QUORUM # b\n{batch}; #c\nconsistency one;\n{select};\n# d");
+    let expected = [("CONSISTENCY QUORUM", 2), (batch, 3), ("consistency one", 4), (select, 5)]
+        .map(|(text, line)| json!({ "text": text, "line": line }));
+    let answer = post(&cluster, "/v1/console/split", "", &json!({ "script": script }));
+    assert_eq!(answer, (200, json!({ "statements": expected })));
+}
+
 fn run_a_script(browser: &Browser, client: &Client) {
     run_in_console(browser, SCRIPT);
     browser.wait_for_text("The statement on line 9 failed. The statement after it did not run.");

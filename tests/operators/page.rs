@@ -83,13 +83,15 @@ fn the_console_runs_statements_and_200_tables_are_listed() {
         ("/**/ DESCRIBE shop.orders", "CREATE TABLE shop.orders (\n    customer text,", None),
         ("ALTER ROLE nobody WITH PASSWORD = 'secret' AND", "line 1:", None),
         ("SELECT count(*) FROM shop.orders", "1 row in ", None),
-        ("CONSISTENCY ALL", "CONSISTENCY is a command of starling shell", None),
+        ("TRACING ON", "TRACING is a command of starling shell", None),
+        ("CONSISTENCY MOST", "The console has these consistency levels", None),
+        ("# it's a comment\nconsistency quorum\nSELECT id FROM shop.orders", "The consistency level is QUORUM.", None),
     ] {
         run_in_console(&browser, statement);
         browser.wait_for_text(shown);
         assert_eq!(browser.evaluate("return document.querySelector('mark')?.textContent", "").as_str(), marked);
     }
-    let recall = "const list = document.querySelector('[aria-label=History]'); list.selectedIndex = 3; list.onchange(); \
+    let recall = "const list = document.querySelector('[aria-label=History]'); list.selectedIndex = 5; list.onchange(); \
                   return document.querySelector('textarea').value";
     assert_eq!(browser.evaluate(recall, ""), "/**/ DESCRIBE shop.orders", "a statement with a password is not kept");
 

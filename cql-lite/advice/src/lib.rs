@@ -2,6 +2,8 @@
 //! statements. The shell and the web page's console share this crate.
 
 #[doc(hidden)]
+pub mod comments;
+#[doc(hidden)]
 pub mod complete;
 pub mod describe;
 pub mod filtering;

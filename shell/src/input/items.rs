@@ -1,8 +1,8 @@
 //! Finds where statements and commands end. A statement ends with a semicolon. A command also ends with its line.
-//! CQL has no comments with `#`, but people write them, so the shell leaves them out.
 
 use std::ops::Range;
 
+use starling_cql_advice::comments::{Tokens, without_comments};
 use starling_cql_lite::lexer::{Lexer, Token, TokenKind};
 use starling_cql_lite::parser::{split_statements, syntax_error};
 
@@ -19,64 +19,6 @@ pub(super) struct Found {
     pub is_command: bool,
     /// Whether its end is certain, whatever follows the text.
     pub is_complete: bool,
-}
-
-/// The tokens of a text, without its comments that begin with `#`.
-struct Tokens<'a> {
-    text: &'a str,
-    /// The offset at which the lexer has begun.
-    start: usize,
-    lexer: Lexer<'a>,
-    /// Whether a token of a statement has been read.
-    is_inside: bool,
-    comments: Vec<Range<usize>>,
-}
-
-impl<'a> Tokens<'a> {
-    fn new(text: &'a str) -> Self {
-        Tokens { text, start: 0, lexer: Lexer::new(text), is_inside: false, comments: Vec::new() }
-    }
-
-    fn next(&mut self) -> Token {
-        loop {
-            let mut token = self.lexer.next_token();
-            (token.start, token.end) = (self.start + token.start, self.start + token.end);
-            let Some(length) = self.comment_at(token.start) else {
-                self.is_inside |= token.kind != TokenKind::Semicolon;
-                return token;
-            };
-            self.start = token.start + length;
-            self.lexer = Lexer::new(&self.text[self.start..]);
-            self.comments.push(token.start..self.start);
-        }
-    }
-
-    /// The length of the comment that begins here. In `color = #fff;`, the `#` is a mistake that must not hide the semicolon.
-    fn comment_at(&self, at: usize) -> Option<usize> {
-        let (before, rest) = self.text.split_at(at);
-        let comment = rest.strip_prefix('#')?.split(['\n', '\r']).next()?;
-        let begins_line = before.trim_end_matches([' ', '\t']).ends_with(['\n', '\r']);
-        let stands_alone = comment.chars().next().is_none_or(|next| next.is_whitespace() || next == '#');
-        (!self.is_inside || begins_line || stands_alone).then_some(comment.len() + 1)
-    }
-
-    /// A part of the text that has been read, with spaces for these comments.
-    fn without_comments(&self, part: Range<usize>) -> String {
-        let mut text = self.text[part.clone()].to_owned();
-        for comment in self.comments.iter().filter(|comment| part.contains(&comment.start)) {
-            text.replace_range(comment.start - part.start..comment.end - part.start, &" ".repeat(comment.len()));
-        }
-        text
-    }
-}
-
-/// The text of an item, with spaces for its comments that begin with `#`.
-pub(super) fn without_comments(item: &str) -> String {
-    let mut tokens = Tokens::new(item);
-    if item.contains('#') {
-        while tokens.next().kind != TokenKind::Eof {}
-    }
-    tokens.without_comments(0..item.len())
 }
 
 fn is_word(text: &str, token: Token, word: &str) -> bool {
@@ -101,7 +43,7 @@ fn ends_copy(statement: &str, rest: &str) -> bool {
 /// The first item of a text; `None` if it has only white space, comments and semicolons.
 pub(super) fn first_item(text: &str) -> Option<Found> {
     let mut tokens = Tokens::new(text);
-    let first = std::iter::repeat_with(|| tokens.next()).find(|token| token.kind != TokenKind::Semicolon)?;
+    let first = std::iter::repeat_with(|| tokens.next_token()).find(|token| token.kind != TokenKind::Semicolon)?;
     if first.kind == TokenKind::Eof {
         return None;
     }
@@ -118,7 +60,7 @@ pub(super) fn first_item(text: &str) -> Option<Found> {
     };
     let (mut last, mut may_be_whole) = (first, true);
     loop {
-        let token = tokens.next();
+        let token = tokens.next_token();
         let begins_line = || text[last.end..token.start].contains(['\n', '\r']);
         match token.kind {
             TokenKind::Eof => return Some(found(last, text.len(), is_describe && parses(last))),
@@ -155,7 +97,7 @@ fn one_line(text: &str, start: usize) -> Found {
     let line = text[start..].split(['\n', '\r']).next().unwrap_or_default();
     let (mut tokens, mut length) = (Tokens::new(line), 0);
     loop {
-        let token = tokens.next();
+        let token = tokens.next_token();
         let opens_comment = token.kind == TokenKind::Unterminated && line[token.start..].starts_with("/*");
         if opens_comment || matches!(token.kind, TokenKind::Eof | TokenKind::Semicolon) {
             return Found { text: start..start + length, end: start + length, is_command: true, is_complete: true };

@@ -4,8 +4,9 @@ use std::io::{self, BufRead, Cursor, Read};
 use std::path::Path;
 
 use encoding_rs::Encoding;
+use starling_cql_advice::comments::without_comments;
 
-use super::items::{first_item, without_comments};
+use super::items::first_item;
 use super::text::{self, Text, read_buffered};
 
 /// The line that ends the data of `COPY ... FROM STDIN`.

@@ -7,7 +7,9 @@ use axum::extract::State;
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use starling_cql_advice::comments::without_comments;
 use starling_cql_advice::complete::Context;
+use starling_cql_lite::lexer::{Lexer, TokenKind};
 use starling_cql_lite::parser::split_statements;
 
 use super::names::{kind_in, names_in};
@@ -32,9 +34,32 @@ pub(super) struct Typing {
     keyspace: Option<String>,
 }
 
+/// Adds a semicolon to each CONSISTENCY command, which ends with its line as in the shell. The line numbers stay the same.
+fn with_ended_commands(script: &str) -> String {
+    let (mut lexer, mut text, mut copied) = (Lexer::new(script), String::new(), 0);
+    let (mut begins_statement, mut is_command) = (true, false);
+    loop {
+        let token = lexer.next_token();
+        if token.kind == TokenKind::Eof {
+            return text;
+        }
+        if is_command && script[copied..token.start].contains(['\n', '\r']) {
+            text.push(';');
+            begins_statement = true;
+        }
+        if begins_statement {
+            is_command = script[token.start..token.end].eq_ignore_ascii_case("consistency");
+        }
+        begins_statement = token.kind == TokenKind::Semicolon;
+        text.push_str(&script[copied..token.end]);
+        copied = token.end;
+    }
+}
+
 /// The statements of a script, each with the number of its first line. The last statement needs no semicolon.
 pub(super) async fn split(Json(Script { script }): Json<Script>) -> Response {
     let build = move || {
+        let script = with_ended_commands(&without_comments(&script));
         let (found, mut line, mut counted) = (split_statements(&script), 1, 0);
         let mut statements = Vec::new();
         for statement in found.statements.iter().chain(&found.rest) {

@@ -6,9 +6,8 @@ import { makeEditor } from "./editor.js";
 import { examples } from "./examples.js";
 import { loadHistory, remember } from "./history.js";
 import { makeSchemaList } from "./schema.js";
-import { runScript } from "./script.js";
+import { LEVELS, runScript } from "./script.js";
 
-const LEVELS = ["ONE", "LOCAL_ONE", "QUORUM", "LOCAL_QUORUM", "ALL", "SERIAL"];
 const PLACEHOLDER = "SELECT cluster_name, release_version FROM system.local;";
 const KEYS = "Ctrl+Enter runs. Tab completes. Ctrl+Space lists what can follow.";
 
@@ -58,6 +57,7 @@ export function makeConsole() {
     history = remember(history, script);
     listHistory(history);
     await runScript(script, Object.assign(session, { consistency: level.value, mustStop: false }), status, output);
+    level.value = session.consistency;
     if (session.keyspace) hint.textContent = `Keyspace: ${session.keyspace}`;
     [run.disabled, stop.hidden] = [false, true];
     schema.update();

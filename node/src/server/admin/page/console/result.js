@@ -9,7 +9,7 @@ import { mayHavePassword } from "./history.js";
 
 /** Longer than a change of the schema can take. */
 const TIMEOUT_MS = 90000;
-const SHELL_COMMAND = /^(capture|clear|consistency|copy|exit|expand|format|help|login|paging|quit|sample|serial|source|tracing)\b/i;
+const SHELL_COMMAND = /^(capture|clear|copy|exit|expand|format|help|login|paging|quit|sample|serial|source|tracing)\b/i;
 
 /** Runs one statement with the permissions of the reader's role. @type {(request: Row) => Promise<Row>} */
 export const runStatement = (request) => ask("console", request, TIMEOUT_MS);

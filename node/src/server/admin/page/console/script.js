@@ -1,13 +1,15 @@
 // Runs the statements of a script one after the other, and stops at the first error.
 
 import { ask } from "../api.js";
-import { counted, element, problem } from "../parts.js";
+import { counted, element, note, problem } from "../parts.js";
 import { mayHavePassword } from "./history.js";
 import { failure, result, runStatement } from "./result.js";
 
 /** @typedef {{text: string, line: number}} Statement */
 /** What lasts from one statement to the next. @typedef {{keyspace: string|null, consistency: string, mustStop: boolean}} Session */
 
+export const LEVELS = ["ONE", "LOCAL_ONE", "QUORUM", "LOCAL_QUORUM", "ALL", "SERIAL"];
+const CONSISTENCY = /^consistency\b\s*(.*)/is;
 const DESTRUCTIVE = /^(drop|truncate)\b/i;
 /** The results of earlier statements are removed. */
 const RESULTS_MAX = 100;
@@ -24,6 +26,20 @@ function brief(text) {
 function isConfirmed(statements) {
   const destructive = statements.filter(({ text }) => DESTRUCTIVE.test(text)).map(({ text }) => brief(text));
   return !destructive.length || confirm(`This deletes data. Run it?\n\n${destructive.join("\n")}`);
+}
+
+/** Runs a statement, or the shell's command CONSISTENCY. @type {(text: string, session: Session) => Promise<(Node|string)[]>} */
+async function runOne(text, session) {
+  const command = text.match(CONSISTENCY);
+  if (command) {
+    const level = command[1].toUpperCase() || session.consistency;
+    if (!LEVELS.includes(level)) throw new Error(`The console has these consistency levels: ${LEVELS.join(", ")}.`);
+    session.consistency = level;
+    return [note(`The consistency level is ${level}.`)];
+  }
+  const answer = await runStatement({ statement: text, consistency: session.consistency, keyspace: session.keyspace });
+  session.keyspace = answer.keyspace ?? session.keyspace;
+  return result(answer);
 }
 
 /**
@@ -44,9 +60,7 @@ async function runAll(statements, session, status, output) {
     output.append(entry);
     if (output.children.length > RESULTS_MAX) output.children[0].remove();
     try {
-      const answer = await runStatement({ statement: text, consistency: session.consistency, keyspace: session.keyspace });
-      session.keyspace = answer.keyspace ?? session.keyspace;
-      entry.append(...result(answer));
+      entry.append(...(await runOne(text, session)));
     } catch (error) {
       entry.append(...failure(error, text));
       const left = statements.length - done - 1;
