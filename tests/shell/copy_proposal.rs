@@ -128,6 +128,8 @@ fn grouped_digits_and_an_unusual_first_row_are_kept() {
         "id,phone\n1,22 123 456\n2,23 456 789\n",
         "id,business,parts\n1,51 824 753 556,12 345 678\n2,53 004 085 616,7\n",
         "name,born,died\nHomer,unknown,unknown\nAda,1815,1852\n",
+        "born,died\nunknown,unknown\n1815,1852\n",
+        "price,item\n10.00,tea\n20.00,cake\n",
         "invoice,stock,item\nC536379,85123A,heart\n536365,71053,lantern\n",
         "sku,qty\nA1,\n100,3\n200,4\n",
         "code\nA1\n100\n200\n",

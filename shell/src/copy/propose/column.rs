@@ -138,7 +138,12 @@ impl Profile {
     }
 
     /// The integer type that keeps a column of numbers such as `1001.0`, which programs write for ids that they hold as floats.
-    pub fn whole_type(&self) -> Option<CqlType> {
+    /// Numbers such as `10.00` are amounts, unless the column's name says that they are ids.
+    pub fn whole_type(&self, name: &str) -> Option<CqlType> {
+        let is_id = name.split('_').any(|word| word.eq_ignore_ascii_case("id"));
+        if !is_id && self.candidates.iter().any(|candidate| candidate.has_last_zero) {
+            return None;
+        }
         let whole = self.candidates.iter().find(|candidate| candidate.has_zero_fraction)?;
         matches!(self.choose().0, CqlType::Double | CqlType::Decimal).then(|| whole.style.cql_type.clone())
     }

@@ -9,6 +9,8 @@ use crate::values::is_null_word;
 
 /// The most such rows that a file has.
 const ROWS_MAX: usize = 3;
+/// Words that people write for a missing number. They name no unit.
+const MISSING_WORDS: [&str; 6] = ["unknown", "missing", "undefined", "pending", "tbd", "?"];
 
 fn text_of(record: &Record, index: usize) -> Option<&str> {
     let cell = record.cells.get(index).filter(|cell| cell.kind == CellKind::Text)?;
@@ -55,7 +57,9 @@ pub(super) fn check(rows: &[&Record], source: &dyn Source, options: &Options) ->
         rows[count - 1].line
     );
     // Beside ordinary values, words and dashes can stand for missing numbers. A single column has nothing to compare with.
-    if has_other_values || fields().len() == 1 || misfits.iter().copied().any(is_code) {
+    let is_missing = |text: &&str| MISSING_WORDS.iter().any(|word| text.eq_ignore_ascii_case(word));
+    if has_other_values || fields().len() == 1 || misfits.iter().all(is_missing) || misfits.iter().copied().any(is_code)
+    {
         return Ok(Some(format!("A column is text because {problem}.")));
     }
     Err(format!("{problem}. If it is data, set SKIPROWS = 0"))
