@@ -44,6 +44,12 @@ fn nodes_on_free_ports_form_a_cluster_and_name_their_ports() {
         assert_eq!(local, [port(node, "cql"), port(node, "internode")]);
         let peers = ports("SELECT native_port AS cql, peer_port AS internode FROM system.peers_v2");
         assert_eq!(peers, [port(peer, "cql"), port(peer, "internode")]);
+        for (name, field) in [("native_transport_port", "cql"), ("storage_port", "internode"), ("admin_port", "admin")]
+        {
+            let query = format!("SELECT value FROM system_views.settings WHERE name = '{name}'");
+            let result = runtime.block_on(session.query(query.as_str(), &Default::default())).unwrap();
+            assert_eq!(result.first().unwrap().get::<String>("value").unwrap(), port(node, field).to_string());
+        }
 
         let (mut admin, mut answer) = (TcpStream::connect(node.ready("admin")).unwrap(), String::new());
         admin.write_all(b"GET /livez HTTP/1.0\r\n\r\n").unwrap();

@@ -137,6 +137,17 @@ impl Configuration {
         Ok(Some(shown.unwrap_or_else(|| "null".to_owned())))
     }
 
+    /// Records the ports that the node listens on. They differ from the settings at the start if those asked for free ports.
+    #[doc(hidden)]
+    pub fn record_ports(&mut self, bound: &Settings) {
+        for settings in [&mut self.at_start.settings, &mut self.in_force.settings] {
+            settings.storage_port = bound.storage_port;
+            settings.native_transport_port = bound.native_transport_port;
+            settings.native_transport_port_ssl = bound.native_transport_port_ssl;
+            settings.admin_port = bound.admin_port;
+        }
+    }
+
     /// The settings in force.
     pub fn settings(&self) -> &Settings {
         &self.in_force.settings

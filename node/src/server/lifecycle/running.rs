@@ -86,10 +86,11 @@ pub async fn start_node(settings: Settings) -> Result<Running> {
     start(settings.into(), Purpose::Cluster).await
 }
 
-pub(in crate::server) async fn start(configuration: Configuration, purpose: Purpose) -> Result<Running> {
+pub(in crate::server) async fn start(mut configuration: Configuration, purpose: Purpose) -> Result<Running> {
     let mut settings = configuration.settings().clone();
     settings.validate()?;
     free_ports::check_seeds(&settings)?;
+    let is_tls_port_chosen = settings.native_transport_port_ssl == Some(0);
     let _ports = free_ports::reserve(&mut settings)?;
     settings.open_doors().iter().for_each(|door| tracing::warn!("{door}"));
     crate::server::machine::security::file_permissions::restrict(&settings);
@@ -101,6 +102,7 @@ pub(in crate::server) async fn start(configuration: Configuration, purpose: Purp
         ..Greeting::new(stored.host_id, stored.generation, &settings.cluster_name)
     };
     let links = bind_links(&mut settings, greeting, purpose)?;
+    configuration.record_ports(&settings);
     let identity = identity_of(&settings, &stored, seeds::look_up(&settings, &mut seeds::Lookups::default()).await);
     cloning::decide(&settings, &identity.seeds, (&store, &links), &mut stored).await?;
     links.set_compression(settings.internode_compression);
@@ -140,7 +142,7 @@ pub(in crate::server) async fn start(configuration: Configuration, purpose: Purp
     let source = Arc::new(NodeSource::new(reports.clone()));
     let access = admin::Access::new(native.clone(), &settings);
     admin::serve(admin_address, source, access).await?;
-    let ready_line = ready_line(&node, &settings, admin_address);
+    let ready_line = ready_line(&node, &settings, admin_address, is_tls_port_chosen);
     let background = jobs::start(&reports)?;
     let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));
     let (opened, had_left) = (Arc::default(), node.epoch_log.has_left());
@@ -164,14 +166,13 @@ fn bind_links(settings: &mut Settings, greeting: Greeting, purpose: Purpose) -> 
     Ok(links)
 }
 
-fn ready_line(node: &Node, settings: &Settings, admin: SocketAddr) -> String {
+fn ready_line(node: &Node, settings: &Settings, admin: SocketAddr, is_tls_port_chosen: bool) -> String {
     let for_clients = |port| settings.socket_address(settings.rpc_address, port);
     let cql = for_clients(settings.native_transport_port);
     let internode = SocketAddr::new(settings.listen_address, settings.storage_port);
     // Programs compare this line, so it has the further field only if the node has chosen that port.
-    let is_chosen = node.configuration().settings().native_transport_port_ssl == Some(0);
     let tls_port =
-        settings.native_transport_port_ssl.filter(|_| is_chosen && settings.client_encryption_options.enabled);
+        settings.native_transport_port_ssl.filter(|_| is_tls_port_chosen && settings.client_encryption_options.enabled);
     let tls = tls_port.map(|port| format!(" cql_tls={}", for_clients(port))).unwrap_or_default();
     format!("ready host_id={} cql={cql} internode={internode} admin={admin}{tls}", node.host_id())
 }
