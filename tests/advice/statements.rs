@@ -200,7 +200,7 @@ fn advice_for_the_mistakes_of_a_first_hour_works() {
         ("SELECT k FROM @ WHERE k = $1", "? and :name"),
         ("SELECT k FROM @ WHERE k = %s", "? and :name"),
         ("SELECT to_timestamp(uuid()) FROM @", "write now()"),
-        ("LIST ROLES", "`starling demo --login`"),
+        ("LIST ROLES", "run LOGINS ON"),
         ("CREATE SERVICE LEVEL slow", "authenticator: PasswordAuthenticator"),
     ] {
         assert_says(&error(statement), advice);

@@ -5,7 +5,8 @@ use starling_cql_lite::parser::{AnyStatement, parse_any};
 
 use crate::quoted;
 
-const LOGIN: &str = "Roles, permissions and service levels need logins, which this cluster has turned off. For a demo, run `starling demo --login`. \
+const LOGIN: &str = "Roles, permissions and service levels need logins, which this cluster has turned off. \
+    In the shell that `starling demo` opens, run LOGINS ON. \
     For your own nodes, set authenticator: PasswordAuthenticator in their settings, and restart them.";
 const NO_VALUES: &str =
     "Only a driver can send values for bind markers. Write the values into the statement, as in 'Sun' or 42.";
