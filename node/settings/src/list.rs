@@ -1,5 +1,5 @@
 //! Every setting of a node, each declared once. From here come the file's keys, the environment variables, the flags of
-//! `starling node`, the checks, `system_views.settings` and the table in docs/manual/node.md.
+//! `starling node`, the checks, `system_views.settings` and the table in docs/manual/settings.md.
 //!
 //! A row with `scope Node` or `scope Cluster` can be changed while the node runs; any other row is read at the start. The number
 //! after `at` keeps the order in which release 5 lists them, and a new row has none.
