@@ -33,8 +33,8 @@ pub fn print(hints: &Value) {
         );
     }
     say!(
-        "\nSince the start: {} kept, {} delivered, {} not kept ({} for want of room, {} after max_hint_window), {} too old. \
-         Room: {}.",
+        "\nSince the start: {} kept, {} delivered, {} not kept ({} over the size limit, {} after max_hint_window), {} too old. \
+         Size limit: {}.",
         hints["kept"],
         hints["delivered"],
         hints["dropped"],

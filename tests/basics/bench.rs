@@ -66,6 +66,14 @@ fn example() -> PathBuf {
 }
 
 #[test]
+fn the_report_counts_one_connection_in_the_singular() {
+    let cluster = Cluster::of("bench-singular", 1);
+    let output = bench(&cluster, &["--workload", "write"]);
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(printed.contains("; 1 connection per server"), "{printed}");
+}
+
+#[test]
 fn every_workload_finds_what_it_wrote() {
     let mut cluster = Cluster::of("bench", 1);
     let pid = cluster.node(0).pid().unwrap().to_string();

@@ -21,6 +21,7 @@ fn the_everyday_verbs_of_nodetool_work() {
         (&format!("tablehistograms --node {0}", cluster.address(1)), &format!("shop.orders  {}", cluster.address(1))),
         ("cfstats -H shop.orders", "shop.orders"),
         ("tpstats", "native_connections"),
+        ("hints", "0 over the size limit"),
         ("flush shop orders", "flushed"),
         ("compact shop", "Compacted 1 table."),
         ("compactionstats", "Compactions running"),

@@ -58,7 +58,7 @@ pub struct EngineArgs {
     /// Writes in flight.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=16_000))]
     pub in_flight: u32,
-    /// Threads that read; each has one read under way.
+    /// Threads that read; each has one read in flight.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub readers: u32,
     /// Size of the block cache, in MiB.

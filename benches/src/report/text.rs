@@ -64,8 +64,9 @@ impl Report<'_> {
         let keys = self.data.keys.map(|keys| format!("{keys} keys, ")).unwrap_or_default();
         let values = self.data.value_bytes.map(|bytes| format!("values of {bytes} bytes; ")).unwrap_or_default();
         let distribution = self.data.distribution.to_lowercase();
+        let noun = if args.connections == 1 { "connection" } else { "connections" };
         [
-            format!("{mix}; {pace}; {} connections per server; {:?}", args.connections, args.consistency),
+            format!("{mix}; {pace}; {} {noun} per server; {:?}", args.connections, args.consistency),
             format!("{keys}{distribution}{exponent}; {values}seed {}", args.seed),
         ]
     }
@@ -134,7 +135,7 @@ impl Report<'_> {
         let late_percent = 100.0 * tally.late as f64 / self.operations().max(1) as f64;
         let late = (late_percent >= 1.0).then(|| {
             format!(
-                "{late_percent:.0}% of the operations started late: --in-flight {} others were under way, or the client \
+                "{late_percent:.0}% of the operations started late: --in-flight {} others were in flight, or the client \
                  lacked CPU time",
                 self.args.in_flight
             )
