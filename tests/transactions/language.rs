@@ -36,6 +36,8 @@ fn writes_to_one_row_all_count_or_are_refused() {
     let (_cluster, mut client) = start("transaction-writes");
     for (body, expected) in [
         ("UPDATE t SET n += 1, l += [5] ROW; UPDATE t SET n -= 3, l += [6] ROW;", r#""n": 8, "l": [4, 5, 6]"#),
+        ("UPDATE t SET l[0] = 1 ROW; UPDATE t SET l[1] = 2 ROW; DELETE l[2] FROM t ROW;", r#""l": [1, 2]"#),
+        ("UPDATE t SET l[0] = 3 ROW; UPDATE t SET l[0] = 2 ROW;", "multiple updates"),
         ("UPDATE t SET n += 1 ROW; DELETE FROM t ROW;", r#""n": 9, "l": null"#),
         ("LET a = (SELECT * FROM t ROW); IF a.l != [1] THEN UPDATE t SET n = 0 ROW; END IF", r#""n": 9"#),
         (
@@ -50,6 +52,25 @@ fn writes_to_one_row_all_count_or_are_refused() {
         let answer = run(&mut client, body) + &run(&mut client, "SELECT JSON n, l FROM t ROW;");
         assert!(answer.contains(expected), "{body}: {answer}");
     }
+}
+
+#[test]
+fn explain_names_the_level_of_a_read_in_the_mode_full() {
+    let (_cluster, mut client) = start("transaction-explain");
+    for (condition, level) in [("WHERE k = 1", "SERIAL"), ("", "QUORUM")] {
+        let plan = client.query(&format!("EXPLAIN SELECT n FROM t {condition}"), Quorum).unwrap();
+        assert_eq!(String::from_utf8_lossy(plan[0][0].as_ref().unwrap()), format!("Read ks.t at {level}"));
+    }
+}
+
+#[test]
+fn a_transaction_at_the_limits_commits() {
+    let (_cluster, client) = start("transaction-largest");
+    let mut client = client.with_request_id(7);
+    let (text, keys) = ("x".repeat(40_000), Vec::from_iter((0..100).map(|key| key.to_string())).join(", "));
+    let writes = format!("UPDATE t SET m[2] = '{text}' WHERE k IN ({keys}) AND c = 2;");
+    assert_eq!(run(&mut client, &writes), "");
+    assert_eq!(client.query("SELECT k FROM t WHERE c = 2 ALLOW FILTERING", Quorum).unwrap().len(), 100);
 }
 
 #[test]

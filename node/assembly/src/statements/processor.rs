@@ -253,7 +253,11 @@ impl QueryProcessor {
             let probed = (explain == Explain::Plan)
                 .then(|| crate::coordinator::read::probe(&self.context, cluster_state, &bound))
                 .flatten();
-            let plan = Plan::of(&bound, parameters.consistency, cluster_state, probed)
+            let level = match &bound {
+                Operation::Read(read) => crate::coordinator::read::level_of(read, parameters.consistency),
+                _ => parameters.consistency,
+            };
+            let plan = Plan::of(&bound, level, cluster_state, probed)
                 .ok_or_else(|| CqlError::invalid("This statement has no plan"))?;
             if explain == Explain::Plan {
                 call.operation = OperationKind::Describe;

@@ -84,6 +84,15 @@ enum Purpose {
     Stored(Box<StoredRead>),
 }
 
+/// The level at which a read runs, if its client has asked for `asked`.
+pub(crate) fn level_of(read: &ReadOperation, asked: ConsistencyLevel) -> ConsistencyLevel {
+    let level = if read.table().role().rules().is_read_at_quorum { ConsistencyLevel::Quorum } else { asked };
+    let is_raised = read.table().has_serial_reads()
+        && level != ConsistencyLevel::Any
+        && !(read.is_scan() || read.has_search() || level.is_serial());
+    if is_raised { ConsistencyLevel::Serial } else { level }
+}
+
 impl ReadRun {
     /// Adds up the speculative reads and digest mismatches of a command that has ended.
     pub fn note(&mut self, read: &ReadCoordination) {
@@ -261,11 +270,7 @@ impl Coordinator {
         descriptions: ColumnMetadata,
     ) {
         let rules = operation.table().role().rules();
-        let level = if rules.is_read_at_quorum { ConsistencyLevel::Quorum } else { level };
-        let is_raised = operation.table().has_serial_reads()
-            && level != ConsistencyLevel::Any
-            && !(operation.is_scan() || operation.has_search() || level.is_serial());
-        let level = if is_raised { ConsistencyLevel::Serial } else { level };
+        let (is_raised, level) = (!level.is_serial(), level_of(&operation, level));
         let is_linearizable = level.is_serial() && rules.supports_paxos;
         if is_linearizable {
             // As in Cassandra, a paged read is answered partition by partition.

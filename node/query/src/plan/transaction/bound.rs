@@ -6,16 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_catalog::schema::Table;
 use starling_cql_lite::protocol::error::CqlError;
-use starling_cql_lite::types::CqlType;
 use starling_model::model::{ReadTarget, TableId};
 use starling_ring::Token;
 
 use super::PARTITIONS_MAX;
+use super::overlap::check_written_once;
 use super::statement::TransactionPlan;
 use crate::plan::errors::invalid;
 use crate::plan::explain::counted;
-use crate::plan::expressions::term::Term;
-use crate::plan::modification::assignment::Change;
 use crate::plan::modification::statement::Modification;
 use crate::plan::restrictions::restriction::PartitionRestriction;
 use crate::plan::restrictions::{clustering, locate};
@@ -280,13 +278,16 @@ impl BoundTransaction {
             ],
             (false, true) => &["Paxos: a quorum reads the partition, and then accepts the write"],
             (false, false) => &[
-                "lock: one round of Paxos for each partition in turn, which also reads its rows",
+                "lock: one round of Paxos for each written partition at once, which also reads its rows",
+                "check: the partitions that are only read get no lock, and may not have changed meanwhile",
                 "decide: one round stores all mutations",
                 "apply: one round for each partition at once, which also unlocks it",
             ],
         };
+        let writes_all = self.participants.iter().all(|participant| participant.is_written);
+        let steps = steps.iter().filter(|step| !(writes_all && step.starts_with("check")));
         let title = format!("Transaction on {partitions} of {}", Vec::from_iter(names).join(", "));
-        (title, steps.iter().map(|step| (*step).to_owned()).collect())
+        (title, steps.map(|step| (*step).to_owned()).collect())
     }
 
     /// Whether the transaction has one partition, and usually needs at most one command to read it.
@@ -329,35 +330,4 @@ fn bind_reads(
         }
     }
     Ok(reads)
-}
-
-/// Refuses two statements that write the same column of a row, unless their order does not matter. All writes have the same timestamp,
-/// so the greater value would win, and not the later one.
-fn check_written_once(writes: &[Write], values: &[BoundValue]) -> Result<(), CqlError> {
-    let mut written = BTreeMap::new();
-    for (place, Write { modification, keys, rows, .. }) in writes.iter().enumerate().filter(|_| writes.len() > 1) {
-        let statics = modification.statics.iter().map(|assignment| (None, assignment));
-        let regular =
-            rows.iter().flat_map(|row| modification.regular.iter().map(move |assignment| (Some(row), assignment)));
-        for (row, assignment) in statics.chain(regular) {
-            let is_map = matches!(modification.info.column(assignment.column).cql_type, CqlType::Map(..));
-            // Whether it adds, if it may be repeated.
-            let adds = match assignment.change {
-                Change::Set(Term::Marker(slot, _)) if matches!(values.get(slot), Some(BoundValue::Unset)) => continue,
-                Change::Add(_) | Change::Prepend(_) | Change::Increase(..) if !is_map => Some(true),
-                Change::Remove(_) => Some(false),
-                _ => None,
-            };
-            for key in keys {
-                let cell = (modification.info.table.table.id, key, row, assignment.column);
-                let (first, all_add) = written.entry(cell).or_insert((place, adds));
-                *all_add = adds.filter(|_| adds == *all_add);
-                if *first != place && all_add.is_none() {
-                    return Err(invalid("Transaction contains multiple updates to the same key and fields"));
-                }
-            }
-            crate::plan::modification::cells::check_cells(written.len())?;
-        }
-    }
-    Ok(())
 }

@@ -10,7 +10,7 @@ use starling_ordering::time::Stamp;
 
 use super::bound::{BoundTransaction, Participant, Write};
 use super::reading::Reading;
-use super::{BYTES_MAX, check_size};
+use super::{BYTES_MAX, READ_ONLY_BYTES_MAX, check_size};
 use crate::plan::modification::batch::Merged;
 use crate::plan::modification::conditional::backdate_deletions;
 use crate::plan::modification::list_state::ListStates;
@@ -54,7 +54,7 @@ impl BoundTransaction {
         let pages = self.reads.iter().zip(&reading.pages).filter(|(read, _)| read.row.is_none());
         cells.extend(pages.flat_map(|(_, page)| page.cells.iter().cloned()));
         let result_bytes = cells.iter().map(|cell| 4 + cell.as_ref().map_or(0, Bytes::len)).sum();
-        check_size("returns", result_bytes, if self.is_read_only() { 16 * BYTES_MAX } else { BYTES_MAX })?;
+        check_size("returns", result_bytes, if self.is_read_only() { READ_ONLY_BYTES_MAX } else { BYTES_MAX })?;
         for test in &plan.tests {
             let cql_type = &plan.references[test.reference].value.cql_type;
             if !test.holds(cql_type, resolve(test.reference, false)?.as_ref(), &environment)? {

@@ -5,6 +5,7 @@
 
 mod bound;
 mod evaluation;
+mod overlap;
 mod reading;
 mod reference;
 mod statement;
@@ -19,11 +20,13 @@ use starling_cql_lite::protocol::error::CqlError;
 
 use super::errors::invalid;
 
-/// Maximum number of partitions that a transaction reads or writes. They are locked one after the other.
-const PARTITIONS_MAX: usize = 32;
+/// Maximum number of partitions that a transaction reads or writes.
+const PARTITIONS_MAX: usize = 100;
 /// Maximum size of the mutations of a transaction over several partitions, in bytes. They are stored in one decision. The result
 /// of any transaction that writes has the same limit, because it is stored with the request id.
-const BYTES_MAX: usize = 1 << 20;
+const BYTES_MAX: usize = 4 << 20;
+/// Maximum size of the result of a transaction that only reads, in bytes.
+const READ_ONLY_BYTES_MAX: usize = 16 << 20;
 /// A row is processed again for each LET that names it, and a collection for each reference to an element. This is the maximum for
 /// each of the two sums, in bytes.
 const PROCESSED_BYTES_MAX: usize = 32 << 20;
