@@ -40,6 +40,9 @@ fn paxos_state_and_request_ids_follow_their_table() {
     };
     assert_eq!(insert("ks", 1), [1]);
     assert_eq!(visible(), before);
+    admin_ok(address, &["flush"]);
+    let hidden = numbers(address, "SELECT hidden_bytes FROM system_views.table_stats WHERE keyspace_name = 'ks'", One);
+    assert!(hidden[0][0] > 0, "operators see the size of the hidden data");
 
     client.query("DELETE FROM ks.t WHERE k = 1", Quorum).unwrap();
     assert_eq!(insert("ks", 2), [0; 0]);

@@ -53,8 +53,9 @@ enum Order {
 }
 
 const NO_TABLES: &str = "There are no tables.";
-const COUNTS: [&str; 10] = [
+const COUNTS: [&str; 11] = [
     "disk_bytes",
+    "hidden_bytes",
     "data_bytes",
     "partitions",
     "rows",
@@ -80,7 +81,7 @@ const MAXIMA: [&str; 11] = [
 ];
 
 pub(super) fn stats(node: &Endpoint, arguments: &StatsArguments) -> Result<()> {
-    const COLUMNS: [Column; 12] = [
+    const COLUMNS: [Column; 13] = [
         Column::text("Table", "table"),
         Column::size("Data", "data_bytes"),
         Column::size("On disk", "disk_bytes"),
@@ -93,6 +94,7 @@ pub(super) fn stats(node: &Endpoint, arguments: &StatsArguments) -> Result<()> {
         Column::number("Writes", "writes"),
         Column::duration("Write p99", "write_p99_us"),
         Column::duration("Age", "age_us"),
+        Column::size("Hidden", "hidden_bytes"),
     ];
     let StatsArguments { selection, sort, refresh: Refresh { refresh }, .. } = arguments;
     let mut report = Report::fetch_named(node, &format!("table_stats?refresh={refresh}"), &selection.names)?;
@@ -108,8 +110,8 @@ pub(super) fn stats(node: &Endpoint, arguments: &StatsArguments) -> Result<()> {
         Order::ReadLatency => "read_p99_us",
         Order::WriteLatency => "write_p99_us",
     });
-    let note =
-        "Sizes and rows count every replica. Age is the time since they were measured; --refresh measures them now.";
+    let note = "Sizes and rows count every replica. Age is the time since they were measured; --refresh measures them now.\n\
+                Hidden is the further disk space for Paxos, transactions and request ids.";
     report.show(&selection.output, &COLUMNS, [NO_TABLES, note])
 }
 

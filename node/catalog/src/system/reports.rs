@@ -16,7 +16,7 @@ pub(super) const REPORTS: &[Definition] = &[
             largest_partition_bytes bigint, measured_at timestamp, is_estimate boolean,
             reads bigint, read_p50_us bigint, read_p95_us bigint, read_p99_us bigint, read_max_us bigint,
             writes bigint, write_p50_us bigint, write_p95_us bigint, write_p99_us bigint, write_max_us bigint,
-            errors bigint, tombstones_read bigint, deleted_cells bigint,
+            errors bigint, tombstones_read bigint, deleted_cells bigint, hidden_bytes bigint,
             PRIMARY KEY (keyspace_name, table_name))",
     ),
     report(

@@ -21,6 +21,7 @@ pub(super) fn table_stats(reports: &Reports, cluster: &ClusterState) -> Vec<Repo
         let measured = |count: u64| Fact::from(found.at_ms.map(|_| count));
         let facts = [
             ("disk_bytes", found.disk_bytes.into()),
+            ("hidden_bytes", hidden_bytes(reports, cluster, table).into()),
             ("data_bytes", measured(found.total.bytes)),
             ("partitions", measured(found.total.partitions)),
             ("rows", measured(found.total.rows)),
@@ -45,6 +46,18 @@ pub(super) fn table_stats(reports: &Reports, cluster: &ClusterState) -> Vec<Repo
         row(table, facts)
     };
     cluster.tables_and_views().map(|table| of_table(table)).collect()
+}
+
+/// The size of the files with a table's Paxos state and request ids. The decisions of a keyspace count for its first transactional table.
+fn hidden_bytes(reports: &Reports, cluster: &ClusterState, table: &Table) -> u64 {
+    let is_first = || {
+        let mut tables =
+            cluster.schema().keyspaces.get(&table.keyspace).into_iter().flat_map(|all| all.tables.values());
+        tables.find(|other| other.is_transactional()).is_some_and(|first| first.table == table.table)
+    };
+    let decisions = table.decisions_id().filter(|_| is_first()).and_then(|id| cluster.table(id));
+    let hidden = table.with_companions().skip(1).chain(decisions.into_iter().flat_map(|one| one.with_companions()));
+    hidden.map(|part| reports.world.store.reclaimer().table_file_bytes(part)).sum()
 }
 
 pub(super) fn disk_usage(reports: &Reports, cluster: &ClusterState) -> Vec<ReportRow> {

@@ -20,7 +20,7 @@ const schemaOf = (keyspace, name) => ask(`schema?${new URLSearchParams({ keyspac
 /** @type {Column[]} */
 const BY_NODE = [
   ["Node", reporterLink], ["Rows", "rows", rowCount], ["Measured", "at", age], ["Stores", "share", percent], ["Data", "data_bytes", bytes],
-  ["On disk", "disk_bytes", onDisk], ["Partitions", "partitions", count], ["Tombstones", "tombstones", count], ["Deleted cells", "deleted_cells", count],
+  ["On disk", "disk_bytes", onDisk], ["Hidden", "hidden_bytes", bytes], ["Partitions", "partitions", count], ["Tombstones", "tombstones", count], ["Deleted cells", "deleted_cells", count],
   ["Reads", "reads", count], ["Read p99", "read_p99_us", duration], ["Writes", "writes", count], ["Write p99", "write_p99_us", duration],
 ];
 
@@ -63,7 +63,7 @@ export function tableView(keyspace, name, openConsole) {
     { title: `${keyspace}.${name}`, note: "Options at their default are left out.", load: () => definition(keyspace, name) },
     { title: "Rows", loadsOnce: true, load: async () => [await browseRows((await schemaOf(keyspace, name)).cql, openConsole)] },
     ofAllNodes("On each node", TABLE_STATS, (nodes) => onEachNode(own(nodes)), {
-      note: "Grey figures are older than the others, and may lack recent writes. Reads and writes count on the node that coordinates them.",
+      note: "Grey figures are older than the others, and may lack recent writes. Reads and writes count on the node that coordinates them. Hidden is the further disk space for Paxos, transactions and request ids.",
       action: MEASURE_NOW,
     }),
     ofAllNodes("Compression and expiry", "reports/table_storage", (nodes) => table(STORAGE, own(nodes), "No node has this table."), {
