@@ -56,6 +56,40 @@ pub enum Flaw {
     ReadOnlyReadsOnce,
     /// A restore leaves out the committed writes whose partitions are still locked.
     RestoreIgnoresLocks,
+    /// A write that shares a round does not see the writes before it.
+    RiderMissesWrites,
+    /// The writes of a shared round have one timestamp.
+    RidersShareStamp,
+    /// The first timestamps of a shared round may be below those of the round before it.
+    SharedStampsOverlap,
+    /// A request that shares a round and writes nothing is answered before the round's proposal is decided.
+    RiderAnswersEarly,
+    /// The writes of a shared round are answered without their consistency level.
+    RidersMissLevel,
+    /// A retry shares a round with its original.
+    RetrySharesRound,
+    /// A step that was prepared early proposes before the step that it depends on has ended.
+    EarlyStepDoesNotWait,
+    /// A transaction commits without checking the partitions that it has only read.
+    ReadsAreNotChecked,
+    /// A write does not wait for a read lock.
+    WriteIgnoresReadLock,
+    /// A transaction waits for a lock while it holds later locks.
+    WaitsWithLaterLocks,
+    /// Each request runs a round of its own.
+    RoundsAreNotShared,
+    /// Locking and unlocking count as writes, so they make readers begin again.
+    LockChangesVersion,
+    /// A transaction takes write locks on the partitions that it only reads.
+    ReadsAreLocked,
+    /// A transaction locks its partitions one after the other.
+    LocksOneByOne,
+    /// Transactions wait although they cannot finish in time.
+    HopelessRequestsWait,
+    /// Each decision gets a new key, also while a node is down.
+    DecisionKeysAreNew,
+    /// The key of a decision is used again while its attempt still has a lock.
+    DecisionKeyReusedEarly,
 }
 
 #[cfg(feature = "planted")]

@@ -23,7 +23,7 @@ use crate::log::client::{Client, Failure};
 const NODES: usize = 5;
 const CLIENTS: usize = 10;
 /// The transactions take turns among so many groups of four registers. Each group gets about `GROUP_LENGTH` transactions, which keeps the
-/// checker's search short.
+/// checker's search short. In every second period, all clients use one group at a time.
 const OPEN_GROUPS: u64 = 4;
 const GROUP_LENGTH: u64 = 200;
 /// A transaction with a request id is sent at most so many times.
@@ -37,7 +37,10 @@ const SCHEMA: [&str; 3] = [
 
 /// A statement, and its description for porcupine/main.go.
 fn drawn(draw: &mut Draw, number: u64) -> (String, Value) {
-    let group = number / (GROUP_LENGTH * OPEN_GROUPS) * OPEN_GROUPS + draw.below(OPEN_GROUPS);
+    let period = number / (GROUP_LENGTH * OPEN_GROUPS);
+    let is_hot = period % 2 == 1;
+    let place_in_period = if is_hot { number / GROUP_LENGTH % OPEN_GROUPS } else { draw.below(OPEN_GROUPS) };
+    let group = period * OPEN_GROUPS + place_in_period;
     let mut keys = [0, 1, 2, 3];
     (1..4).for_each(|last| keys.swap(last, draw.below(last as u64 + 1) as usize));
     let place = |at: usize| (keys[at] % 2, group * 4 + keys[at]);

@@ -1,13 +1,19 @@
 //! What a transaction over several partitions stores: locks, its decision, and its result. docs/TRANSACTIONS.md describes the protocol.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
-use starling_format::FormatVersion;
+use starling_format::{FormatError, FormatVersion, record};
 use starling_ordering::time::Stamp;
 use starling_repair::Payload;
 use starling_ring::Token;
 
 /// The first format version with transactions over several partitions.
 const SINCE: FormatVersion = FormatVersion::new(8).expect("8 is a version");
+
+/// The first format version with a [`LaterNote`].
+#[doc(hidden)]
+pub const LATER_NOTES_SINCE: FormatVersion = FormatVersion::new(9).expect("9 is a version");
 
 /// A value that stays in a partition's Paxos state from one proposal to the next.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,6 +24,36 @@ pub enum Note {
     Committed(Commit),
     /// Likewise.
     Aborted,
+}
+
+/// The successor of [`Note`], which can grow. It is stored as a `Note` if that can express it, so that older releases can read it.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum LaterNote {
+    /// In a partition of a user's table.
+    Locked(LaterLock),
+    /// In a partition of the table of decisions.
+    Decided {
+        /// The attempt that is decided, unless it is the partition's key.
+        attempt: Option<u128>,
+        /// `None` if the attempt is aborted.
+        commit: Option<Commit>,
+    },
+}
+
+/// The successor of [`Lock`], whose fields it has.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaterLock {
+    pub attempt: u128,
+    pub token: Token,
+    pub began: Stamp,
+    pub deadline: Stamp,
+    /// Whether the attempt does not write this partition. Reads do not wait for such a lock.
+    pub is_read_lock: bool,
+    /// The partition key of the decision. It is the attempt's id, unless several attempts use the key one after the other. Their ids
+    /// are then above the key, and rise.
+    pub decision_key: u128,
 }
 
 /// The claim of one attempt at a transaction. All its partitions have the same lock.
@@ -66,6 +102,79 @@ pub struct StoredResult {
 }
 
 crate::transaction::stored_since!(SINCE: Note, StoredResult);
+
+impl From<Lock> for LaterLock {
+    fn from(Lock { attempt, token, began, deadline }: Lock) -> Self {
+        LaterLock { attempt, token, began, deadline, is_read_lock: false, decision_key: attempt }
+    }
+}
+
+impl From<LaterLock> for Lock {
+    fn from(LaterLock { attempt, token, began, deadline, .. }: LaterLock) -> Self {
+        Lock { attempt, token, began, deadline }
+    }
+}
+
+impl From<Note> for LaterNote {
+    fn from(note: Note) -> Self {
+        match note {
+            Note::Locked(lock) => LaterNote::Locked(lock.into()),
+            Note::Committed(commit) => LaterNote::Decided { attempt: None, commit: Some(commit) },
+            Note::Aborted => LaterNote::Decided { attempt: None, commit: None },
+        }
+    }
+}
+
+impl From<LaterNote> for Note {
+    /// Leaves out what a `Note` cannot express.
+    fn from(note: LaterNote) -> Self {
+        match note {
+            LaterNote::Locked(lock) => Note::Locked(lock.into()),
+            LaterNote::Decided { commit, .. } => commit.map_or(Note::Aborted, Note::Committed),
+        }
+    }
+}
+
+impl LaterNote {
+    /// The form in which it is stored. The version of the record tells which type it has.
+    pub fn encode(self) -> Result<Vec<u8>, FormatError> {
+        let needs_successor = match &self {
+            LaterNote::Locked(lock) => lock.is_read_lock || lock.decision_key != lock.attempt,
+            LaterNote::Decided { attempt, .. } => attempt.is_some(),
+        };
+        if needs_successor { record::encode(LATER_NOTES_SINCE, &self) } else { Note::from(self).encode() }
+    }
+
+    /// Reads the stored form.
+    pub fn decode(stored: &[u8]) -> Result<Self, FormatError> {
+        match record::version(stored) >= LATER_NOTES_SINCE {
+            true => record::decode(stored),
+            false => Note::decode(stored).map(LaterNote::from),
+        }
+    }
+
+    /// The decision about a lock's attempt, given the note under its decision's key.
+    pub fn decision_for(&self, lock: &LaterLock) -> Decided<'_> {
+        let LaterNote::Decided { attempt, commit } = self else { return Decided::NotYet };
+        match attempt.map_or(Ordering::Equal, |decided| decided.cmp(&lock.attempt)) {
+            Ordering::Less => Decided::NotYet,
+            Ordering::Equal => commit.as_ref().map_or(Decided::NoWrites, Decided::Commit),
+            Ordering::Greater => Decided::NoWrites,
+        }
+    }
+}
+
+/// What an attempt's decision asks of the holder of one of its locks.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Decided<'a> {
+    /// There is no decision.
+    NotYet,
+    /// These writes have to be applied.
+    Commit(&'a Commit),
+    /// The attempt is aborted, or a quorum has applied all its writes.
+    NoWrites,
+}
 
 impl Commit {
     /// The encoded mutations for one partition.

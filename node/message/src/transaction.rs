@@ -7,11 +7,11 @@
 //!
 //! | companion | partition key | cells |
 //! | --- | --- | --- |
-//! | `paxos` | the owner's | the timestamp is a ballot. Column 0: the proposal, which expires if it is decided. Column 1: the promise. Column 2: the last clean round without a proposal. Column 3: a lock or a decision (`Note`), or empty for "unlocked" |
+//! | `paxos` | the owner's | the timestamp is a ballot. Column 0: the proposal, which expires if it is decided. Column 1: the promise. Column 2: the last clean round without a proposal. Column 3: a lock or a decision (`Note` or `LaterNote`), or empty for "unlocked" |
 //! | `requests` | the request id (16 bytes), then the owner's | column 0: `00` (applied) and possibly the mutation; or `01` (not applied), the time in seconds (i64, big-endian) and the read result; for a transaction, a `StoredResult` |
 //!
-//! `Note` and `StoredResult` are records that `attempt.rs` declares. A keyspace's table of decisions has only its `paxos` companion,
-//! with the attempt's id (16 bytes) as the key.
+//! `Note`, `LaterNote` and `StoredResult` are records that `attempt.rs` declares. A keyspace's table of decisions has only its `paxos` companion,
+//! with the lock's `decision_key` (16 bytes) as the key.
 
 use serde::{Deserialize, Serialize};
 use starling_format::FormatVersion;
@@ -86,13 +86,13 @@ pub struct Prepare {
 /// The value that one instance of Paxos decides.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// The ballot at which it was first proposed. That identifies it, and is the timestamp of its mutations.
+    /// The ballot at which it was first proposed. That identifies it. Its writes have timestamps up to this one, in the same second.
     pub origin: Ballot,
     /// The datacenter whose replicas decide it (LOCAL_SERIAL); `None` if all replicas do.
     pub datacenter: Option<String>,
     /// The encoded `Mutation`s of the table and its companions. An empty proposal only ends the earlier rounds.
     pub mutations: Vec<Payload>,
-    /// The origins of the last decided proposals that were not empty, in ascending order, up to and including this one.
+    /// The origins of the last decided writes, in ascending order, up to and including this one. Locks need not be listed.
     pub history: Vec<Ballot>,
     /// The history says nothing about origins up to this one.
     pub forgotten: Ballot,

@@ -36,7 +36,7 @@ mod network;
 mod oracle;
 mod panics;
 mod platform;
-mod random;
+pub mod random;
 mod read_your_writes;
 mod rollback;
 mod seed;

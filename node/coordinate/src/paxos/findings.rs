@@ -1,7 +1,7 @@
 //! A proposer's conclusions from the promises of a quorum.
 
 use bytes::Bytes;
-use starling_message::attempt::Note;
+use starling_message::attempt::{LaterNote, Note};
 use starling_message::{Accepted, Ballot, Payload, Promise, Proposal, ReplicaFailure};
 use starling_model::merge::merge_partition;
 use starling_model::model::{Mutation, ReadCommand, ReadResult};
@@ -129,7 +129,14 @@ impl Findings {
         Some((Mutation { table: command.table, issue_stamp: 0, partition }, complete))
     }
 
-    /// A number that changes with each decided write: its origin. The previous proposal must not be unfinished.
+    /// The highest ballot at which a replica has accepted a proposal. No decided write has a later timestamp.
+    #[doc(hidden)]
+    pub fn last_ballot(&self) -> Ballot {
+        self.latest().map_or(0, |accepted| accepted.ballot)
+    }
+
+    /// A number that changes with each decided write: its origin. Locking and unlocking do not change it. The previous proposal must
+    /// not be unfinished.
     pub fn last_write(&self) -> Ballot {
         let (history, forgotten) = self.history();
         history.last().copied().unwrap_or(forgotten)
@@ -145,10 +152,16 @@ impl Findings {
 
     /// The newest note of the replicas. The previous proposal must be applied at a quorum.
     #[doc(hidden)]
-    pub fn note(&self) -> Result<Option<Note>, ReplicaFailure> {
+    pub fn later_note(&self) -> Result<Option<LaterNote>, ReplicaFailure> {
         let entries = self.promises.iter().flat_map(|(_, promise)| &promise.outcomes).map(|(_, entry)| entry);
         let newest = entries.filter(|entry| note::is_report(entry)).map(|entry| &entry.0).max();
         newest.map_or(Ok(None), |entry| note::reported(entry))
+    }
+
+    /// [`Findings::later_note`], for the released type.
+    #[doc(hidden)]
+    pub fn note(&self) -> Result<Option<Note>, ReplicaFailure> {
+        Ok(self.later_note()?.map(Note::from))
     }
 
     /// The history of the decided proposals, and the origin up to which it is forgotten.
@@ -174,6 +187,19 @@ impl Findings {
 
     /// The next proposal. The previous proposal must be applied at a quorum.
     pub fn propose(&self, ballot: Ballot, datacenter: Option<String>, mutations: &[Mutation]) -> Proposal {
+        let encoded = mutations.iter().map(|mutation| Payload(mutation.encode())).collect();
+        self.propose_encoded(ballot, datacenter, encoded, !mutations.is_empty())
+    }
+
+    /// Like [`Findings::propose`]. The proposal enters the history only if it `is_write`, and does more than lock or unlock.
+    #[doc(hidden)]
+    pub fn propose_encoded(
+        &self,
+        ballot: Ballot,
+        datacenter: Option<String>,
+        mutations: Vec<Payload>,
+        is_write: bool,
+    ) -> Proposal {
         let (history, forgotten) = self.history();
         let old = history.partition_point(|origin| origin.saturating_add(HISTORY_US) < ballot);
         let (dropped, kept) =
@@ -181,8 +207,8 @@ impl Findings {
         Proposal {
             origin: ballot,
             datacenter,
-            mutations: mutations.iter().map(|mutation| Payload(mutation.encode())).collect(),
-            history: kept.iter().copied().chain((!mutations.is_empty()).then_some(ballot)).collect(),
+            mutations,
+            history: kept.iter().copied().chain(is_write.then_some(ballot)).collect(),
             forgotten: dropped.last().copied().unwrap_or(forgotten),
         }
     }

@@ -223,12 +223,18 @@ impl World {
         let is_calm = self.shape.is_calm && self.transactions.profile.has_load;
         let problem = match reply {
             Reply::Error(Invalid(message)) if !flight.was_upgraded && message.contains("Upgrade all") => return None,
-            // Only scripts write timestamps from the future, and send transactions that are too large or too early.
+            // Only scripts write timestamps from the future, and send writes that are too large, too early or beyond a list.
             Reply::Error(Invalid(message))
                 if !self.transactions.profile.has_load
-                    && ["in the future", "Transaction too large", "Transactions cannot use"]
-                        .iter()
-                        .any(|cause| message.contains(cause)) =>
+                    && [
+                        "in the future",
+                        "Transaction too large",
+                        "Transactions cannot use",
+                        "on a list",
+                        "materialized view",
+                    ]
+                    .iter()
+                    .any(|cause| message.contains(cause)) =>
             {
                 return None;
             }

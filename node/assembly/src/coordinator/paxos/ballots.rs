@@ -1,6 +1,8 @@
 //! Chooses ballots. A ballot is usually a stamp of the hybrid clock. On a partition with ballots or data from the future, it is just
 //! above those, and the clock does not follow it.
 
+use std::ops::RangeInclusive;
+
 use starling_catalog::schema::{Table, TableRole};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::Ballot;
@@ -8,24 +10,31 @@ use starling_query::plan::for_each_conflict;
 use starling_storage::canonical::newest_timestamp_us;
 use starling_storage::model::{Mutation, Partition, ReadResult};
 
-use super::round::Round;
 use super::{Proposer, Transaction};
 
 /// A ballot from the future exceeds its rival by a random amount below this, so that two proposers seldom choose the same ballot.
 const SPREAD_US: u64 = 16;
+/// The distance between the timestamps of two writes. Some deletions of a write are one microsecond older than its timestamp.
+pub(super) const STAMP_STEP: u64 = 2;
 
 impl Proposer {
-    /// The ballot of a transaction's next round, and the present time in seconds since 1970.
-    pub(super) fn next_ballot(&self, transaction: &mut Transaction) -> Result<(Ballot, i64), CqlError> {
+    /// The timestamps for the writes of a transaction's next round, and the present time in seconds since 1970. The last timestamp
+    /// is the round's ballot.
+    pub(super) fn next_ballot(&self, transaction: &mut Transaction) -> Result<(RangeInclusive<Ballot>, i64), CqlError> {
         let clock = &self.context.clock;
         let stamp = if transaction.promises { clock.issue()? } else { clock.peek() };
-        let ballot = stamp.max(transaction.ballot_min);
+        let writers = || transaction.riders.iter().filter(|rider| !rider.purpose.is_read());
+        let first = writers().map(|rider| rider.ballot_min).fold(stamp.max(transaction.ballot_min), Ballot::max);
+        let ballot = first.saturating_add(STAMP_STEP * writers().count() as u64);
+        if ballot > first {
+            clock.follow_data(ballot);
+        }
         transaction.ballot_min = ballot.saturating_add(1);
-        Ok((ballot, clock.stamp_time.issued_s(stamp)))
+        Ok((first..=ballot, clock.stamp_time.issued_s(stamp)))
     }
 
     /// The highest ballot or timestamp that a transaction may exceed. No client depends on the timestamps of a change stream's log.
-    fn exceedable(&self, table: &Table) -> Ballot {
+    pub(super) fn exceedable(&self, table: &Table) -> Ballot {
         match table.role() {
             TableRole::ChangeLog => Ballot::MAX,
             _ => self.context.clock.reachable().max(self.context.clock.future_until().unwrap_or(0)),
@@ -36,8 +45,7 @@ impl Proposer {
     pub(super) fn outbid(&self, transaction: &mut Transaction, rival: Ballot) -> bool {
         transaction.has_met_wrong_clock = rival > self.exceedable(&transaction.table);
         if !transaction.has_met_wrong_clock {
-            // Some deletions of a write are one microsecond older than its ballot.
-            let above = rival.saturating_add(2);
+            let above = rival.saturating_add(STAMP_STEP);
             let spread =
                 if self.context.clock.follow_data(above) { 0 } else { self.context.platform.random() % SPREAD_US };
             transaction.ballot_min = transaction.ballot_min.max(above.saturating_add(spread));
@@ -46,9 +54,9 @@ impl Proposer {
     }
 
     /// The newest timestamp of the data, if the round's ballot does not exceed it and another ballot may.
-    pub(super) fn newer_than_ballot(&self, round: &Round, data: &ReadResult) -> Option<Ballot> {
+    pub(super) fn newer_than_ballot(&self, table: &Table, ballot: Ballot, data: &ReadResult) -> Option<Ballot> {
         let newest = Ballot::try_from(newest_timestamp_us(data.partitions.first()?)).ok()?;
-        (newest >= round.setting.ballot && newest <= self.exceedable(&round.transaction.table)).then_some(newest)
+        (newest >= ballot && newest <= self.exceedable(table)).then_some(newest)
     }
 
     /// The newest timestamp of the data that would hide a part of a conditional write.

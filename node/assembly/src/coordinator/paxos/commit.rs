@@ -6,14 +6,16 @@ use starling_coordinate::Gather;
 use starling_coordinate::paxos::outcome::Outcome;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::{PartitionStep, Proposal, ReplicaRequest};
+use starling_planted::Flaw;
 use starling_query::plan::TableMutation;
 use starling_ring::{ConsistencyLevel, HostId};
 use starling_storage::model::{Mutation, Partition};
 
-use super::Proposer;
 use super::purpose::Purpose;
+use super::riders::Verdict;
 use super::round::{Round, Setting};
 use super::step::Action;
+use super::{Proposer, Transaction};
 use crate::coordinator::dispatcher::step::Replication;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::write::legs::write_leg;
@@ -43,64 +45,125 @@ impl Proposer {
             .copied()
             .filter(|host| !is_informed(*host) && (is_for_all || is_voter(*host)))
             .collect();
+        let is_shared = !proposal.mutations.is_empty() && !round.transaction.riders.is_empty();
         let request = round.request(PartitionStep::Commit { ballot: *ballot, proposal });
         let needs_quorum =
             matches!(round.transaction.purpose.action(), Some(Action::Lock { .. } | Action::Decide { .. }));
-        if needs_quorum && outcome.is_some() {
-            let is_alone = deciding.is_some() && others.iter().all(|host| *host == self.context.local);
-            return self.commit_at_quorum(round, (&applied_by, others, is_alone), &request, turn);
-        }
-        let Some(Outcome::Applied(Some(mutation))) = outcome else {
-            self.dispatcher.tell(others.into_iter(), *fence, &request, turn);
-            return match outcome {
-                Some(outcome) => self.end(round.transaction, Ok(outcome), turn),
-                None => self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn)),
-            };
+        let is_alone = deciding.is_some() && others.iter().all(|host| *host == self.context.local);
+        let mutation = match outcome {
+            Some(_) if needs_quorum => {
+                return self.commit_at_quorum(round, (&applied_by, others, is_alone), &request, turn);
+            }
+            Some(own) if is_shared => {
+                return self.commit_shared(round, own, (applied_by, others, is_alone), &request, turn);
+            }
+            Some(Outcome::Applied(Some(mutation))) => mutation,
+            outcome => {
+                self.dispatcher.tell(others.into_iter(), *fence, &request, turn);
+                let Some(outcome) = outcome else { return self.begin_again(round.transaction, turn) };
+                self.end_riders(&mut round.transaction, turn);
+                return self.end(round.transaction, Ok(outcome), turn);
+            }
         };
-        if deciding.is_none() || !all_vote || !covers_level || others.iter().any(|host| *host != self.context.local) {
-            return self.write_at_level(round, mutation, applied_by, Some(request), turn);
+        if !is_alone || !all_vote || !covers_level {
+            return self.write_at_level(&round.setting, round.transaction, mutation, (applied_by, Some(request)), turn);
         }
         // Only this node is left to commit, if it is a replica.
         let own = voters.replicas.iter().filter(|replica| others.contains(&replica.host)).copied().collect();
         let gather = Gather::all(own, self.dispatcher.now_ms() + self.context.settings.write_request_timeout.get().ms);
         let fence = *fence;
-        self.leave_queue(&mut round.transaction, turn);
+        self.make_way(&mut round.transaction, turn);
         self.dispatcher.step(gather, fence, &request, round.trace(), turn, move |this, gather, turn| {
             match gather.is_met() {
                 true => this.proposer.end(round.transaction, Ok(Outcome::Applied(None)), turn),
-                false => this.proposer.write_at_level(round, mutation, applied_by, None, turn),
+                false => {
+                    this.proposer.write_at_level(&round.setting, round.transaction, mutation, (applied_by, None), turn)
+                }
             }
         });
     }
 
-    /// Ends a step once a quorum has applied it, so that any majority of checkpoints has a lock or a decision that a write depends on.
-    /// `others` are the replicas that have not been told to commit. If `is_alone`, that is at most this node.
-    fn commit_at_quorum(
+    /// Sends a commit to `others`, the replicas that have not been told yet. Returns the replicas to wait for, until a quorum has
+    /// applied it. If `is_alone`, that is at most this node.
+    fn quorum_to_await(
         &self,
-        round: Box<Round>,
+        round: &Round,
         (applied_by, mut others, is_alone): (&[HostId], Vec<HostId>, bool),
         request: &ReplicaRequest,
         turn: &mut WorkBatch,
-    ) {
-        let (voters, fence, until_ms) =
-            (&round.setting.voters, round.setting.fence, round.until_ms(self.dispatcher.now_ms()));
+    ) -> Gather {
+        let (voters, until_ms) = (&round.setting.voters, round.until_ms(self.dispatcher.now_ms()));
         let own = || voters.replicas.iter().filter(|replica| others.contains(&replica.host)).copied().collect();
         // After this node has failed once, the other voters have to be the quorum.
         let is_enough = is_alone && round.transaction.retries == 0;
         let gather =
             if is_enough { Gather::all(own(), until_ms) } else { Gather::quorum(voters, applied_by, until_ms) };
         others.retain(|host| gather.awaited().all(|awaited| awaited != *host));
-        self.dispatcher.tell(others.into_iter(), fence, request, turn);
-        self.dispatcher.step(gather, fence, request, round.trace(), turn, |this, gather, turn| match gather.is_met() {
+        self.dispatcher.tell(others.into_iter(), round.setting.fence, request, turn);
+        gather
+    }
+
+    /// Ends a step once a quorum has applied it, so that any majority of checkpoints has a lock or a decision that a write depends on.
+    fn commit_at_quorum(
+        &self,
+        mut round: Box<Round>,
+        replicas: (&[HostId], Vec<HostId>, bool),
+        request: &ReplicaRequest,
+        turn: &mut WorkBatch,
+    ) {
+        let (gather, fence, trace) =
+            (self.quorum_to_await(&round, replicas, request, turn), round.setting.fence, round.trace());
+        self.end_riders(&mut round.transaction, turn);
+        self.dispatcher.step(gather, fence, request, trace, turn, |this, gather, turn| match gather.is_met() {
             true => this.proposer.end(round.transaction, Ok(Outcome::Applied(None)), turn),
             false => this.proposer.retry(round.transaction, &gather, turn),
         });
     }
 
+    /// Commits the proposal of several requests, and answers them once a quorum has applied it. If other replicas may still
+    /// lack the writes, each is then replicated by itself, for its consistency level and its hints.
+    fn commit_shared(
+        &self,
+        mut round: Box<Round>,
+        own: Outcome,
+        (mut applied_by, others, is_alone): (Vec<HostId>, Vec<HostId>, bool),
+        request: &ReplicaRequest,
+        turn: &mut WorkBatch,
+    ) {
+        let (gather, trace) =
+            (self.quorum_to_await(&round, (&applied_by, others, is_alone), request, turn), round.trace());
+        let riders = std::mem::take(&mut round.transaction.riders);
+        let Round { mut transaction, setting, .. } = *round;
+        self.make_way(&mut transaction, turn);
+        self.dispatcher.step(gather, setting.fence, request, trace, turn, move |this, gather, turn| {
+            let is_done = is_alone && gather.is_met() && setting.all_vote && setting.covers_level
+                || Flaw::RidersMissLevel.is_planted();
+            applied_by.extend(gather.succeeded.iter().map(|(host, _)| *host));
+            let riders = riders.into_iter().map(|mut rider| {
+                let Verdict { result, .. } = rider.verdict.take().expect("a proposal has a verdict for each rider");
+                (rider, result)
+            });
+            for (request, result) in std::iter::once((transaction, Ok(own))).chain(riders) {
+                match result {
+                    Ok(Outcome::Applied(Some(mutation))) if !is_done => {
+                        this.proposer.write_at_level(&setting, request, mutation, (applied_by.clone(), None), turn);
+                    }
+                    // The proposal is decided, so an error is no unknown outcome.
+                    result => this.proposer.end(request, result, turn),
+                }
+            }
+        });
+    }
+
     /// Ends a transaction with the outcome of an earlier attempt, whose write a quorum has applied.
-    pub(super) fn repeat(&self, round: Box<Round>, outcome: Outcome, turn: &mut WorkBatch) {
-        if matches!(round.transaction.purpose, Purpose::Write { request_id: Some(_), .. })
-            && round.transaction.proposed.is_empty()
+    pub(super) fn repeat(
+        &self,
+        setting: &Setting,
+        transaction: Box<Transaction>,
+        outcome: Outcome,
+        turn: &mut WorkBatch,
+    ) {
+        if matches!(transaction.purpose, Purpose::Write { request_id: Some(_), .. }) && transaction.proposed.is_empty()
         {
             self.context.metrics.transactions.repeated.fetch_add(1, Ordering::Relaxed);
         }
@@ -109,32 +172,31 @@ impl Proposer {
                 < self.context.watermark.of_table_s(mutation.table.id)
         };
         match outcome {
-            Outcome::Applied(Some(mutation)) if !round.setting.covers_level && !is_everywhere(&mutation) => {
+            Outcome::Applied(Some(mutation)) if !setting.covers_level && !is_everywhere(&mutation) => {
                 if mutation.partition == Partition::empty(mutation.partition.token, mutation.partition.key.clone()) {
                     // The mutation was too large to be kept. The type SIMPLE says that it is decided, and may have missed its level.
-                    let (level, quorum) = (round.transaction.level, round.transaction.quorum);
+                    let (level, quorum) = (transaction.level, transaction.quorum);
                     let error = CqlError::write_timeout(level, quorum, quorum + 1, WriteType::Simple);
-                    return self.fail(round.transaction, error, turn);
+                    return self.fail(transaction, error, turn);
                 }
-                self.write_at_level(round, mutation, Vec::new(), None, turn);
+                self.write_at_level(setting, transaction, mutation, (Vec::new(), None), turn);
             }
-            outcome => self.end(round.transaction, Ok(outcome), turn),
+            outcome => self.end(transaction, Ok(outcome), turn),
         }
     }
 
     /// Brings a decided write to all replicas, and ends its transaction when it has met the consistency level.
     fn write_at_level(
         &self,
-        round: Box<Round>,
+        Setting { cluster, .. }: &Setting,
+        mut transaction: Box<Transaction>,
         mutation: Mutation,
-        applied_by: Vec<HostId>,
-        request: Option<ReplicaRequest>,
+        (applied_by, request): (Vec<HostId>, Option<ReplicaRequest>),
         turn: &mut WorkBatch,
     ) {
-        let Round { mut transaction, setting: Setting { cluster, .. }, .. } = *round;
         let mutation = TableMutation { table: transaction.table.clone(), mutation };
-        let leg = match write_leg(&self.context, &cluster, mutation, transaction.level) {
-            Ok(leg) => Ready::exempt(&cluster, leg, Exemption::DecidedProposal),
+        let leg = match write_leg(&self.context, cluster, mutation, transaction.level) {
+            Ok(leg) => Ready::exempt(cluster, leg, Exemption::DecidedProposal),
             Err(error) => return self.fail(transaction, error, turn),
         };
         // As in Cassandra, the type SIMPLE tells the client that the write is decided.
@@ -142,11 +204,11 @@ impl Proposer {
             if matches!(transaction.purpose, Purpose::Count(_)) { WriteType::Counter } else { WriteType::Simple };
         let replication = Replication { leg, kind, applied_by, request, trace: transaction.purpose.trace() };
         if transaction.level == ConsistencyLevel::Any {
-            self.dispatcher.replicate(&cluster, replication, turn, |_, _, _| {});
+            self.dispatcher.replicate(cluster, replication, turn, |_, _, _| {});
             return self.end(transaction, Ok(Outcome::Applied(None)), turn);
         }
-        self.leave_queue(&mut transaction, turn);
-        self.dispatcher.replicate(&cluster, replication, turn, |this, result, turn| {
+        self.make_way(&mut transaction, turn);
+        self.dispatcher.replicate(cluster, replication, turn, |this, result, turn| {
             this.proposer.end(transaction, result.map(|()| Outcome::Applied(None)), turn)
         });
     }

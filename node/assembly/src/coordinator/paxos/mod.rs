@@ -3,7 +3,8 @@
 //!
 //! A [`Transaction`] waits in its partition's [`queue`], and gets the table its [`companions`] if it has none. It then runs
 //! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. The first round is usually a
-//! [`short_round`]. A proposal waits for its [`entries`]. The [`sweep`] finishes the proposals that their proposers have left behind.
+//! [`short_round`]. The requests that wait meanwhile are the [`riders`] of the next round, whose [`decision`] has the
+//! [`evaluation`] of each. The [`sweep`] finishes the proposals that their proposers have left behind.
 //!
 //! A transaction over several partitions makes [`attempt`]s, which consist of [`step`]s. Each step is such a request. On a transactional
 //! table, requests pass a [`gate`], and wait for [`locks`].
@@ -13,13 +14,18 @@ mod attempt;
 mod ballots;
 mod commit;
 mod companions;
+mod decision;
+mod early_step;
+mod evaluation;
 mod gate;
 mod locks;
 mod migration;
 mod proposing;
 mod purpose;
 mod queue;
+mod riders;
 mod round;
+mod shared_read;
 mod short_round;
 mod step;
 mod sweep;
@@ -42,6 +48,7 @@ use super::dispatcher::shard::Ended;
 use super::dispatcher::turn::WorkBatch;
 use super::read::ReadRun;
 use crate::replica::epoch_log::EpochLog;
+use crate::replica::partition::Contention;
 use crate::shared::client::Parameters;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
@@ -88,9 +95,20 @@ pub(super) struct Transaction {
     holds_queue: bool,
     /// Whether it has passed the partition's gate, and not left it.
     holds_gate: bool,
-    /// Whether it has waited at the gate or for a lock, and how often it has found a lock.
+    /// Whether it has waited at the gate or for a lock.
     has_waited: bool,
-    polls: u32,
+    /// The attempt whose lock it has found last, and how often it has found that lock.
+    polls: Option<(u128, u32)>,
+    /// The requests that share its present round.
+    riders: riders::Line,
+    /// Whether it must not share a round.
+    is_alone: bool,
+    /// Maximum number of its riders. It is lowered after a round that had no room for this request.
+    riders_max: usize,
+    /// Its own read, during a shared round.
+    command: Option<ReadCommand>,
+    /// Its result, while it is a rider of a proposal.
+    verdict: Option<riders::Verdict>,
 }
 
 impl Transaction {
@@ -105,7 +123,7 @@ impl Transaction {
             retries: 0,
             has_prepared: false,
             quorum: 0,
-            promises: purpose.write_type().is_some(),
+            promises: !purpose.is_read(),
             purpose,
             has_followed_data: false,
             ballot_min: 0,
@@ -114,7 +132,12 @@ impl Transaction {
             holds_queue: false,
             holds_gate: false,
             has_waited: false,
-            polls: 0,
+            polls: None,
+            riders: riders::Line::new(),
+            is_alone: false,
+            riders_max: riders::RIDERS_MAX,
+            command: None,
+            verdict: None,
         })
     }
 
@@ -151,6 +174,9 @@ pub(crate) struct Proposer {
     queues: Queues,
     gates: gate::Gates,
     recoveries: locks::Recoveries,
+    decision_keys: attempt::DecisionKeys,
+    /// The partitions where this node has lately met a lock.
+    met_locks: Contention,
     migrations: migration::Migrations,
     companion_requests: CompanionRequests,
     /// The monotonic time until which short rounds ask all voters, because one of them was slow. In milliseconds.
@@ -167,6 +193,8 @@ impl Proposer {
             queues,
             gates,
             recoveries,
+            decision_keys: attempt::DecisionKeys::default(),
+            met_locks: Contention::new(),
             migrations,
             companion_requests,
             asks_all_until_ms,

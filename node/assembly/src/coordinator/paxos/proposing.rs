@@ -26,19 +26,20 @@ impl Round {
 }
 
 impl Proposer {
-    /// Proposes the round's own outcome.
+    /// Proposes the round's own outcome. `is_in_proposal` says whether the proposal has mutations of the leader.
     pub(super) fn propose_own(
         &self,
         round: Box<Round>,
         proposal: Prepared<Proposal>,
-        outcome: Outcome,
+        (outcome, is_in_proposal): (Outcome, bool),
         turn: &mut WorkBatch,
     ) {
-        self.when_ready(round, proposal, turn, |this, mut round, proposal, turn| match proposal {
+        self.when_ready(round, proposal, turn, move |this, mut round, proposal, turn| match proposal {
             Ok(proposal) => {
-                if !proposal.mutations.is_empty() {
+                if is_in_proposal {
                     round.transaction.proposed.push((round.setting.ballot, outcome.clone()));
                 }
+                round.transaction.note_riders_proposed(round.setting.ballot);
                 this.propose(round, proposal, Some(outcome), turn);
             }
             Err(error) => this.give_up_round(*round, error, turn),

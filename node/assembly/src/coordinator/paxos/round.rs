@@ -60,16 +60,19 @@ pub(super) struct Setting {
     /// Whether a write that a quorum of the voters has applied has met the consistency level of the commit.
     pub covers_level: bool,
     pub ballot: Ballot,
-    /// The time for TTLs, in seconds since 1970.
-    pub now_s: i64,
-    /// The time for deletions, likewise.
+    /// The lowest timestamp for the round's writes. It is below the ballot only if riders write.
+    pub first_stamp: Ballot,
+    /// The present time, in seconds since 1970.
     pub clock_s: i64,
     pub command: Option<ReadCommand>,
+    /// Whether the round began with riders. Each request then has its own command, for which `command` was widened.
+    pub is_shared: bool,
 }
 
 impl Round {
+    /// Of the requests that share a round, only one can trace it.
     pub fn trace(&self) -> Option<TraceKey> {
-        self.transaction.purpose.trace()
+        self.transaction.purpose.trace().or_else(|| self.transaction.riders.iter().find_map(|one| one.purpose.trace()))
     }
 
     pub fn request(&self, step: PartitionStep) -> ReplicaRequest {
@@ -93,6 +96,7 @@ impl Round {
 impl Proposer {
     /// Begins a round.
     pub(super) fn prepare(&self, mut transaction: Box<Transaction>, turn: &mut WorkBatch) {
+        self.return_riders(&mut transaction);
         let setting = match self.setting(&mut transaction) {
             Ok(Some(setting)) => setting,
             Ok(None) => {
@@ -106,7 +110,7 @@ impl Proposer {
             ballot: setting.ballot,
             promises: transaction.promises,
             command: setting.command.as_ref().map(|command| Payload(command.encode())),
-            request_ids: transaction.purpose.request_ids(),
+            request_ids: transaction.request_ids(),
         };
         let is_first = !std::mem::replace(&mut transaction.has_prepared, true);
         let round = Box::new(Round { transaction, setting, deferred: None, unasked: Vec::new() });
@@ -121,7 +125,12 @@ impl Proposer {
         });
     }
 
-    /// Chooses the voters and the ballot. `None`: the table has no companions yet.
+    /// Begins the next round in the present turn.
+    pub(super) fn begin_again(&self, transaction: Box<Transaction>, turn: &mut WorkBatch) {
+        self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(transaction, turn));
+    }
+
+    /// Chooses the voters, the riders and the ballot. `None`: the table has no companions yet.
     fn setting(&self, transaction: &mut Transaction) -> Result<Option<Setting>, CqlError> {
         let cluster = self.context.cluster_state().ok_or_else(dropped)?;
         let table = cluster.table(transaction.table.table.id).ok_or_else(dropped)?;
@@ -162,21 +171,22 @@ impl Proposer {
         if transaction.proposed.is_empty() {
             self.queues.absorb(transaction);
         }
-        let (ballot, clock_s) = self.next_ballot(transaction)?;
-        let now_s = transaction.purpose.now_s().unwrap_or(clock_s);
+        self.take_riders(transaction);
+        let (stamps, clock_s) = self.next_ballot(transaction)?;
         let live_replicas: Vec<HostId> =
             replicas.iter().filter(|replica| replica.alive).map(|replica| replica.host).collect();
         Ok(Some(Setting {
             fence: cluster.fence(ranges, token),
             all_vote: live_replicas.len() == replicas.len() && voters.replicas.len() == replicas.len(),
             is_moving: movement.is_some(),
-            command: transaction.read_command(&self.context, now_s),
+            is_shared: !transaction.riders.is_empty(),
+            command: self.command_of_round(transaction, clock_s),
             cluster: cluster.clone(),
             voters,
             live_replicas,
             covers_level,
-            ballot,
-            now_s,
+            ballot: *stamps.end(),
+            first_stamp: *stamps.start(),
             clock_s,
         }))
     }
@@ -196,7 +206,7 @@ impl Proposer {
         if !round.transaction.promises && (matches!(previous, Previous::Unfinished(_)) || !findings.is_clean()) {
             self.context.metrics.transactions.disturbed_reads.fetch_add(1, Ordering::Relaxed);
             round.transaction.promises = true;
-            return self.dispatcher.pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn));
+            return self.begin_again(round.transaction, turn);
         }
         match previous {
             Previous::Settled => {}
@@ -219,21 +229,19 @@ impl Proposer {
                         round.trace(),
                         turn,
                         move |this, gather, turn| match gather.is_met() {
-                            true => this
-                                .dispatcher
-                                .pause(0, turn, |this, turn| this.proposer.prepare(round.transaction, turn)),
+                            true => this.proposer.begin_again(round.transaction, turn),
                             false => this.proposer.retry(round.transaction, &gather, turn),
                         },
                     );
                 }
             }
         }
-        self.repair_and_decide(round, findings, turn);
+        self.on_prepared(round, findings, turn);
     }
 
     /// Brings the data that the round has read to a quorum, before anything depends on it. A plain write may have reached only
     /// one replica, and a later round with other replicas would miss it.
-    fn repair_and_decide(&self, round: Box<Round>, findings: Findings, turn: &mut WorkBatch) {
+    pub(super) fn repair_and_decide(&self, round: Box<Round>, findings: Findings, turn: &mut WorkBatch) {
         // A counter update depends only on the shard that Paxos writes.
         let repairs = (round.transaction.table.options.repairs_reads() || round.transaction.table.is_transactional())
             && !matches!(round.transaction.purpose, Purpose::Count(_))
@@ -280,7 +288,10 @@ impl Proposer {
         self.dispatcher.step_here(gather, order, deferred, trace, turn, move |this, gather, turn| {
             let mut round = round;
             if gather.rejected.is_some() {
-                round.transaction.proposed.retain(|(origin, _)| *origin != round.setting.ballot);
+                let ballot = round.setting.ballot;
+                let forget = |request: &mut Transaction| request.proposed.retain(|(origin, _)| *origin != ballot);
+                forget(&mut round.transaction);
+                round.transaction.riders.iter_mut().for_each(|rider| forget(rider));
                 return this.proposer.retry(round.transaction, &gather, turn);
             }
             // If this node cannot accept, as when its disk is full, the other voters may still be a quorum. That is

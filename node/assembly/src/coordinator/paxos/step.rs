@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use starling_catalog::schema::{Companion, Table, TableRole};
 use starling_coordinate::paxos::outcome::Outcome;
-use starling_coordinate::paxos::{Fate, Findings, Slot, note};
+use starling_coordinate::paxos::{Findings, Slot, note};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::Ballot;
-use starling_message::attempt::{Commit, Lock, Note};
+use starling_message::attempt::{Commit, Decided, LATER_NOTES_SINCE, LaterLock, LaterNote};
 use starling_ordering::time::Stamp;
 use starling_planted::Flaw;
 use starling_query::plan::transaction::{BoundTransaction, Effects, Reading};
@@ -16,8 +16,10 @@ use starling_ring::{ConsistencyLevel, Token};
 use starling_storage::model::{Mutation, ReadCommand, ReadResult, TableRef};
 
 use super::attempt::result::stored_result;
-use super::purpose::{Decision, Purpose};
-use super::round::{Round, Setting};
+use super::early_step::EarlyStep;
+use super::evaluation::{Basis, Decision};
+use super::purpose::Purpose;
+use super::round::Setting;
 use super::{Proposer, Transaction};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::shared::traces::TraceKey;
@@ -30,9 +32,9 @@ pub(super) enum Action {
     /// A serial read. Without a command, it only finds the last write.
     Read(Option<ReadCommand>),
     /// Takes the lock, unless the attempt has it already, and reads.
-    Lock { lock: Lock, command: Option<ReadCommand>, request_id: Option<u128> },
+    Lock { lock: LaterLock, command: Option<ReadCommand>, request_id: Option<u128> },
     /// Stores a commit or an abort, unless the attempt is decided.
-    Decide { lock: Lock, commit: Option<Commit> },
+    Decide { lock: LaterLock, commit: Option<Commit> },
     /// Writes the mutations and unlocks, if the attempt still holds the lock. The ballot has to exceed `stamp`.
     Unlock { attempt: u128, stamp: Stamp, mutations: Vec<Mutation>, is_recovery: bool },
     /// A whole transaction on this partition. `now_s` is the client's time for TTLs, if it has sent one.
@@ -46,7 +48,7 @@ pub(super) struct Seen {
     pub ballot: Ballot,
     pub last_write: Ballot,
     /// The decision, or the lock before the step.
-    pub note: Option<Note>,
+    pub note: Option<LaterNote>,
     pub data: Option<ReadResult>,
     /// The encoded result of an earlier attempt with the same request id.
     pub stored: Option<Bytes>,
@@ -54,21 +56,56 @@ pub(super) struct Seen {
     pub covers_level: bool,
     /// The result of a transaction that ran in one round. `None` if its reads need more than one command.
     pub effects: Option<Effects>,
+    /// Whether the step has done nothing, because it may not wait for another attempt's lock.
+    pub is_blocked: bool,
+    /// Whether a step that locks has ended because it has got the gate.
+    pub has_gate: bool,
+}
+
+impl Seen {
+    /// The decision about an attempt, after a step on that decision.
+    pub fn decision_for(&self, lock: &LaterLock) -> Decided<'_> {
+        self.note.as_ref().map_or(Decided::NotYet, |note| note.decision_for(lock))
+    }
+
+    /// Whether the step has found a lock of this attempt.
+    pub fn is_locked_by(&self, attempt: u128) -> bool {
+        matches!(self.note, Some(LaterNote::Locked(lock)) if lock.attempt == attempt)
+    }
+
+    /// The result of a step that has ended at this lock, or at the gate.
+    pub fn blocked(table: TableRef, lock: Option<LaterLock>) -> Seen {
+        Seen {
+            table,
+            ballot: 0,
+            last_write: 0,
+            note: lock.map(LaterNote::Locked),
+            data: None,
+            stored: None,
+            covers_level: true,
+            effects: None,
+            is_blocked: true,
+            has_gate: false,
+        }
+    }
 }
 
 /// How a step has ended.
-pub(super) struct Ends {
-    pub result: Result<Seen, CqlError>,
-    /// A step that locks leaves its gate to the attempt.
-    pub holds_gate: bool,
-}
+pub(super) type Ends = Result<Seen, CqlError>;
 
 pub(super) type AfterStep = Box<dyn FnOnce(&Proposer, Ends, &mut WorkBatch) + Send>;
 
 pub(super) struct Step {
     pub action: Action,
     pub trace: Option<TraceKey>,
-    seen: Option<Seen>,
+    /// Whether the step waits for another attempt's lock. Otherwise it ends as [blocked](Seen::is_blocked).
+    pub waits: bool,
+    /// Whether the step's errors are those of a write, even if it reads.
+    pub is_part_of_write: bool,
+    /// Whether the step waits at a gate while its attempt holds other gates.
+    pub has_other_gates: bool,
+    pub early: Option<EarlyStep>,
+    pub seen: Option<Seen>,
     /// The effects of each proposal of a whole transaction, by its origin.
     proposed: Vec<(Ballot, Effects)>,
     then: AfterStep,
@@ -76,7 +113,17 @@ pub(super) struct Step {
 
 impl Step {
     pub fn new(action: Action, trace: Option<TraceKey>, then: AfterStep) -> Step {
-        Step { action, trace, seen: None, proposed: Vec::new(), then }
+        Step {
+            action,
+            trace,
+            waits: true,
+            is_part_of_write: false,
+            has_other_gates: false,
+            early: None,
+            seen: None,
+            proposed: Vec::new(),
+            then,
+        }
     }
 
     /// The request that runs this step on a partition.
@@ -114,13 +161,13 @@ impl Step {
     }
 
     pub fn fail(self, proposer: &Proposer, error: CqlError, turn: &mut WorkBatch) {
-        self.end(proposer, Err(error), false, turn);
+        self.end(proposer, Err(error), turn);
     }
 
-    pub fn end(self, proposer: &Proposer, result: Result<(), CqlError>, holds_gate: bool, turn: &mut WorkBatch) {
+    pub fn end(self, proposer: &Proposer, result: Result<(), CqlError>, turn: &mut WorkBatch) {
         let Step { seen, then, .. } = self;
         let result = result.map(|()| seen.expect("a step succeeds only after a round has evaluated it"));
-        proposer.dispatcher.pause(0, turn, move |this, turn| then(&this.proposer, Ends { result, holds_gate }, turn));
+        proposer.dispatcher.pause(0, turn, move |this, turn| then(&this.proposer, result, turn));
     }
 }
 
@@ -128,147 +175,153 @@ fn damaged<E>(_: E) -> CqlError {
     CqlError::Server("the lock or the decision of a transaction is damaged".into())
 }
 
-pub(super) fn note_of(findings: &Findings) -> Result<Option<Note>, CqlError> {
-    findings.note().map_err(damaged)
+pub(super) fn note_of(findings: &Findings) -> Result<Option<LaterNote>, CqlError> {
+    findings.later_note().map_err(damaged)
+}
+
+/// The partition of a step, during one round.
+struct Site<'a> {
+    request: &'a Transaction,
+    setting: &'a Setting,
+}
+
+impl Site<'_> {
+    fn slot(&self) -> Result<Slot, CqlError> {
+        let Transaction { table, token, key, .. } = self.request;
+        let table = table.companion(Companion::Paxos).ok_or(()).map_err(damaged)?;
+        Ok(Slot { table, token: *token, key: key.clone() })
+    }
+
+    /// The mutation that replaces the note. `expires_at_s` is in seconds since 1970, and does not apply to a lock.
+    fn write_note(&self, note: Option<LaterNote>, expires_at_s: i64) -> Result<Mutation, CqlError> {
+        let (is_decision, role) = (matches!(note, Some(LaterNote::Decided { .. })), self.request.table.role());
+        debug_assert_eq!(is_decision, role == TableRole::Decisions, "locks and decisions have separate tables");
+        note::replace(&self.slot()?, self.setting.ballot, note, expires_at_s).map_err(damaged)
+    }
+
+    /// While the cluster may have older nodes, a read lock is stored as a write lock.
+    fn write_lock(&self, mut lock: LaterLock) -> Result<Mutation, CqlError> {
+        lock.is_read_lock &= self.setting.cluster.metadata.format_version >= LATER_NOTES_SINCE;
+        self.write_note(Some(LaterNote::Locked(lock)), 0)
+    }
 }
 
 impl Proposer {
-    /// Evaluates a step on the state of a quorum. No other attempt has the lock, unless the step unlocks.
-    pub(super) fn evaluate_step(&self, round: &mut Round, findings: &Findings) -> Result<Decision, CqlError> {
-        let Setting { command, ballot, covers_level, .. } = &round.setting;
-        let data = command.as_ref().map(|command| findings.data(command));
-        let data =
-            data.map(|data| data.ok_or_else(|| CqlError::Server("a replica's data is damaged".into()))).transpose()?;
-        let Purpose::Step(step) = &round.transaction.purpose else {
-            unreachable!("the caller has matched the purpose")
-        };
+    /// Evaluates a step on the state of a quorum. No other attempt's lock is in its way.
+    pub(super) fn evaluate_step(&self, request: &mut Transaction, basis: Basis<'_>) -> Result<Decision, CqlError> {
+        let Basis { setting, findings, stamp, read } = basis;
+        let Purpose::Step(step) = &request.purpose else { unreachable!("the caller has matched the purpose") };
+        let (command, data) = read.unzip();
         let mut seen = Seen {
-            table: round.transaction.table.table,
-            ballot: *ballot,
+            table: request.table.table,
+            ballot: setting.ballot,
             last_write: findings.last_write(),
             note: note_of(findings)?,
             data,
             stored: step.request_id().and_then(|id| findings.outcome(id)).cloned(),
-            covers_level: *covers_level,
+            covers_level: setting.covers_level,
             effects: None,
+            is_blocked: false,
+            has_gate: false,
         };
+        let site = Site { request, setting };
         let only = |mutations: Option<Mutation>| Decision::New(Outcome::Applied(None), mutations.into_iter().collect());
         let decision = match &step.action {
             Action::Read(_) => only(None),
-            Action::Lock { lock, .. } => {
-                only(seen.note.is_none().then(|| self.write_note(round, Some(&Note::Locked(*lock)))).transpose()?)
-            }
-            Action::Decide { .. } if seen.note.is_some() => only(None),
+            Action::Lock { lock, .. } => only(seen.note.is_none().then(|| site.write_lock(*lock)).transpose()?),
+            Action::Decide { lock, .. } if seen.decision_for(lock) != Decided::NotYet => only(None),
             Action::Decide { lock, commit } => {
-                only(Some(self.new_decision(round, lock, commit.as_ref(), &mut seen)?))
+                only(Some(self.new_decision(&site, lock, commit.as_ref(), &mut seen)?))
             }
             Action::Unlock { attempt, stamp, mutations, is_recovery } => {
                 debug_assert!(*stamp > 0 || mutations.is_empty(), "only a committed attempt writes");
-                debug_assert!(ballot > stamp || Flaw::ApplyBelowStamp.is_planted(), "the next write must be later");
-                self.unlock(round, (*attempt, *is_recovery), mutations, &seen)?
+                debug_assert!(
+                    seen.ballot > *stamp || Flaw::ApplyBelowStamp.is_planted(),
+                    "the next write must be later"
+                );
+                self.evaluate_unlock(&site, (*attempt, *is_recovery), mutations, &seen)?
             }
             Action::Whole { .. } if seen.stored.is_some() => Decision::Known(Outcome::Applied(None)),
-            Action::Whole { bound, request_id, .. } => match round.earlier_outcome(findings, None)? {
-                Some(outcome) => {
-                    let decided = step.proposed.iter().find(|(origin, _)| findings.fate(*origin) == Fate::Decided);
-                    seen.effects = decided.map(|(_, effects)| effects.clone());
-                    Decision::Known(outcome)
+            Action::Whole { bound, request_id, .. } => match request.decided_proposal(findings)? {
+                Some((decided, outcome)) => {
+                    let proposed = step.proposed.iter().find(|(origin, _)| origin == decided);
+                    seen.effects = proposed.map(|(_, effects)| effects.clone());
+                    Decision::Known(outcome.clone())
                 }
-                None => self.evaluate_whole(round, bound, *request_id, &mut seen)?,
+                None => self.evaluate_whole(&site, (bound, *request_id), (command, stamp), &mut seen)?,
             },
         };
-        if let Purpose::Step(step) = &mut round.transaction.purpose {
+        if let Purpose::Step(step) = &mut request.purpose {
             step.proposed.extend(seen.effects.iter().map(|effects| (seen.ballot, effects.clone())));
             step.seen = Some(seen);
         }
         Ok(decision)
     }
 
-    fn write_note(&self, round: &Round, note: Option<&Note>) -> Result<Mutation, CqlError> {
-        self.write_note_until(round, note, self.context.clock.stamp_time.issued_s(round.setting.ballot) + 1)
-    }
-
-    fn write_note_until(&self, round: &Round, note: Option<&Note>, expires_at_s: i64) -> Result<Mutation, CqlError> {
-        let Transaction { table, token, key, .. } = &*round.transaction;
-        let is_decision = matches!(note, Some(Note::Committed(_) | Note::Aborted));
-        debug_assert_eq!(is_decision, table.role() == TableRole::Decisions, "locks and decisions have separate tables");
-        let slot = Slot {
-            table: table.companion(Companion::Paxos).ok_or(()).map_err(damaged)?,
-            token: *token,
-            key: key.clone(),
-        };
-        note::write(&slot, round.setting.ballot, note, expires_at_s).map_err(damaged)
-    }
-
     /// A commit expires at once. It is purged when the watermark has passed the deadline, which any lock of the attempt prevents.
     fn new_decision(
         &self,
-        round: &Round,
-        lock: &Lock,
+        site: &Site<'_>,
+        lock: &LaterLock,
         commit: Option<&Commit>,
         seen: &mut Seen,
     ) -> Result<Mutation, CqlError> {
         let clock = &self.context.clock;
         // The promises may be so recent that an abort has been purged.
-        let is_late = clock.stamp_now() > lock.deadline || self.dispatcher.now_ms() >= round.transaction.deadline_ms;
+        let is_late = clock.stamp_now() > lock.deadline || self.dispatcher.now_ms() >= site.request.deadline_ms;
         if commit.is_some() && is_late && !Flaw::CommitAfterDeadline.is_planted() {
-            return Err(round.transaction.timeout());
+            return Err(site.request.timeout());
         }
-        let until_s = clock.stamp_time.issued_s(lock.deadline.max(round.setting.ballot)) + 1;
-        seen.note = Some(commit.cloned().map_or(Note::Aborted, Note::Committed));
-        self.write_note_until(
-            round,
-            seen.note.as_ref(),
-            if commit.is_some() { until_s } else { until_s + ABORT_KEPT_S },
-        )
+        let until_s = clock.stamp_time.issued_s(lock.deadline.max(seen.ballot)) + 1;
+        let attempt = (lock.attempt != lock.decision_key).then_some(lock.attempt);
+        seen.note = Some(LaterNote::Decided { attempt, commit: commit.cloned() });
+        site.write_note(seen.note.clone(), if commit.is_some() { until_s } else { until_s + ABORT_KEPT_S })
     }
 
-    fn unlock(
+    fn evaluate_unlock(
         &self,
-        round: &Round,
+        site: &Site<'_>,
         (attempt, is_recovery): (u128, bool),
         mutations: &[Mutation],
         seen: &Seen,
     ) -> Result<Decision, CqlError> {
         let written = mutations.iter().find(|mutation| mutation.table == seen.table).cloned();
+        let unlocked = || site.write_note(None, self.context.clock.stamp_time.issued_s(seen.ballot) + 1);
         match seen.note {
-            Some(Note::Locked(lock)) if lock.attempt == attempt => {
-                let unlocked = self.write_note(round, None)?;
-                Ok(Decision::New(Outcome::Applied(written), mutations.iter().cloned().chain([unlocked]).collect()))
+            _ if seen.is_locked_by(attempt) => {
+                Ok(Decision::New(Outcome::Applied(written), mutations.iter().cloned().chain([unlocked()?]).collect()))
             }
             // That removes a lock that is still undecided, or that a replica has kept because it has missed the unlock.
-            None if is_recovery || written.is_none() => {
-                Ok(Decision::New(Outcome::Applied(None), vec![self.write_note(round, None)?]))
-            }
+            None if is_recovery || written.is_none() => Ok(Decision::New(Outcome::Applied(None), vec![unlocked()?])),
             _ => Ok(Decision::Known(Outcome::Applied(written.filter(|_| !is_recovery)))),
         }
     }
 
     fn evaluate_whole(
         &self,
-        round: &Round,
-        bound: &Arc<BoundTransaction>,
-        request_id: Option<u128>,
+        Site { request, setting }: &Site<'_>,
+        (bound, request_id): (&Arc<BoundTransaction>, Option<u128>),
+        (command, stamp): (Option<&ReadCommand>, Stamp),
         seen: &mut Seen,
     ) -> Result<Decision, CqlError> {
-        let Setting { command, ballot, now_s, clock_s, covers_level, .. } = &round.setting;
-        let mut reading = Reading::new(bound, command.as_ref().map_or(*now_s, |command| command.now_s));
+        let (table, now_s) = (&request.table, request.purpose.now_s().unwrap_or(setting.clock_s));
+        let mut reading = Reading::new(bound, command.map_or(now_s, |command| command.now_s));
         seen.data.take().map_or(Ok(()), |data| reading.feed(0, data))?;
         if reading.next_command(0).is_some() {
             return Ok(Decision::New(Outcome::Applied(None), Vec::new()));
         }
-        let (table, mut effects) = (&round.transaction.table, bound.evaluate(&reading, *ballot, *now_s, *clock_s)?);
+        let mut effects = bound.evaluate(&reading, stamp, now_s, setting.clock_s)?;
         let mut mutation = effects.mutations.pop().map(|(_, mutation)| Mutation { table: seen.table, ..mutation });
         if let Some(mutation) = &mut mutation {
             let hiding = self.hiding_timestamp(table, reading.data(0), mutation)?;
-            if let Some(timestamp) = hiding.filter(|_| !round.transaction.has_followed_data) {
+            if let Some(timestamp) = hiding.filter(|_| !request.has_followed_data) {
                 return Ok(Decision::Outbid(timestamp));
             }
             self.context.watermark.date_deletions(&mut mutation.partition, table.options.gc_grace_s);
         }
-        let kept = mutation.as_slice().iter().filter(|_| !covers_level);
+        let kept = mutation.as_slice().iter().filter(|_| !setting.covers_level);
         let record = request_id
-            .map(|id| stored_result(&self.context, (table, bound), (id, *ballot), &effects, kept))
+            .map(|id| stored_result(&self.context, (table, bound), (id, setting.ballot), &effects, kept))
             .transpose()?;
         seen.effects = Some(effects);
         Ok(Decision::New(Outcome::Applied(mutation.clone()), mutation.into_iter().chain(record).collect()))

@@ -13,7 +13,7 @@ use starling_catalog::schema::{Companion, Table};
 use starling_cluster::LogPosition;
 use starling_coordinate::paxos::{acceptor, note};
 use starling_message::Accepted;
-use starling_message::attempt::Lock;
+use starling_message::attempt::LaterLock;
 use starling_planted::{Flaw, Limit, limit};
 use starling_ring::Token;
 use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
@@ -160,7 +160,7 @@ impl Sweep {
         let abandoned_before_us = (coordinator.context.wall_ms().saturating_sub(timeout_ms) * 1_000).cast_signed();
         let stamp_time = &coordinator.context.clock.stamp_time;
         for partition in page {
-            let (lock, is_unfinished) = (note::stored_lock(&partition).ok()?, acceptor::is_unfinished(&partition));
+            let (lock, is_unfinished) = (note::lock_of(&partition).ok()?, acceptor::is_unfinished(&partition));
             if lock.is_none() && !is_unfinished {
                 continue;
             }
@@ -197,7 +197,7 @@ impl Sweep {
         coordinator: &Coordinator,
         table: &Arc<Table>,
         partition: &Partition,
-        (ballot, lock): (u64, Lock),
+        (ballot, lock): (u64, LaterLock),
     ) {
         let (clock, proposer) = (&coordinator.context.clock, &coordinator.proposer);
         let is_dated = clock.is_plausible(ballot) && clock.is_plausible(lock.began);

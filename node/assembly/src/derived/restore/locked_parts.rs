@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use starling_catalog::schema::Table;
 use starling_coordinate::paxos::note;
-use starling_message::attempt::{Lock, Note};
+use starling_message::attempt::{Decided, LaterLock};
 use starling_planted::Flaw;
 use starling_ring::Token;
 use starling_storage::model::{Mutation, ReadCommand, TableRef};
@@ -20,7 +20,7 @@ use super::logged_parts::Found;
 
 /// The locks of some checkpoints, by table, token, partition key and attempt. Each has the Paxos companion with its decision.
 #[derive(Clone, Default)]
-pub struct Locks(BTreeMap<(TableRef, Token, Bytes, u128), (Lock, TableRef)>);
+pub struct Locks(BTreeMap<(TableRef, Token, Bytes, u128), (LaterLock, TableRef)>);
 
 fn damaged<E>(_: E) -> String {
     "the lock or the decision of a transaction is damaged".to_owned()
@@ -37,7 +37,7 @@ impl Locks {
         while !walk.is_done() {
             let page = walk.next_page(|resume| checkpoint.read(&ReadCommand { resume, ..full_scan(state, false) }));
             for partition in page.map_err(|error| error.to_string())? {
-                if let Some((_, lock)) = note::stored_lock(&partition).map_err(damaged)? {
+                if let Some((_, lock)) = note::lock_of(&partition).map_err(damaged)? {
                     self.0.insert(
                         (table.table, partition.token, Bytes::copy_from_slice(&partition.key), lock.attempt),
                         (lock, decisions),
@@ -57,13 +57,10 @@ impl Locks {
         let mut found = Found::new();
         for ((table, token, key, attempt), (lock, decisions)) in &self.0 {
             let stored = checkpoint
-                .read(&note::decision_slot(*decisions, lock).read_command())
+                .read(&note::slot_of_decision(*decisions, lock).read_command())
                 .map_err(|error| error.to_string())?;
-            let Some(Some(Note::Committed(commit))) =
-                stored.partitions.first().map(note::stored).transpose().map_err(damaged)?
-            else {
-                continue;
-            };
+            let note = stored.partitions.first().map(note::of_partition).transpose().map_err(damaged)?.flatten();
+            let Some(Decided::Commit(commit)) = note.as_ref().map(|note| note.decision_for(lock)) else { continue };
             let Some(place) =
                 commit.parts.iter().position(|part| part.table == (table.id.0, table.incarnation) && part.key.0 == key)
             else {

@@ -1,4 +1,4 @@
-//! Remembers the partitions that several coordinators have recently competed for at this replica.
+//! Remembers the partitions that several coordinators have recently competed for.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,7 +10,7 @@ const SLOTS: usize = 1_024;
 const MEMORY_MS: u64 = 1_000;
 
 /// For each slot: the monotonic time until which it counts as contended, in milliseconds.
-pub(super) struct Contention(Vec<AtomicU64>);
+pub(crate) struct Contention(Vec<AtomicU64>);
 
 impl Contention {
     pub fn new() -> Self {

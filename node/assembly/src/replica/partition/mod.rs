@@ -25,7 +25,7 @@ use crate::shared::context::Context;
 use crate::shared::depths::Depth;
 use crate::shared::platform::{CommitTicket, PendingRead, WritePlace};
 use crate::shared::reply::{Reply, ReplyOwner};
-use contention::Contention;
+pub(crate) use contention::Contention;
 use failed_accepts::FailedAccepts;
 use steps::{Effect, Stop};
 
@@ -359,6 +359,13 @@ impl Lock {
         let next = if matches!(self.holder, Holder::Nobody) { self.turns.pop(now_ms) } else { None };
         let Some(first) = next else { return Vec::new() };
         (self.holder, self.origin) = (Holder::Running, first.origin());
+        if let PartitionStep::Accept { proposal, decides: true, .. } | PartitionStep::Commit { proposal, .. } =
+            &first.request.step
+            && !proposal.mutations.is_empty()
+        {
+            let is_write = proposal.history.last() == Some(&proposal.origin);
+            self.turns.on_decided(first.coordinator, (proposal.origin, is_write), now_ms);
+        }
         let mut jobs = Vec::new();
         if first.claim() == Claim::Other && self.turns.waiting() > 0 {
             let mut room = 1..COUNTS_MAX;

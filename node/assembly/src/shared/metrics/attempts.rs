@@ -43,6 +43,12 @@ pub struct AttemptMetrics {
     pub restarts: AtomicU64,
     /// Times that a request has waited for a partition.
     pub waits: AtomicU64,
+    /// Times that a request has shared another request's round.
+    #[doc(hidden)]
+    pub riders: AtomicU64,
+    /// Transactions that were refused because they could not have finished in time.
+    #[doc(hidden)]
+    pub refused_early: AtomicU64,
     /// Abandoned locks that this node has removed: of committed attempts, and of other attempts.
     pub finished: AtomicU64,
     pub aborted: AtomicU64,

@@ -56,6 +56,9 @@ fn encoded_in(version: FormatVersion) -> Vec<String> {
         transactions::notes().iter().for_each(|note| all.record("note", note));
         all.record("stored result", &transactions::stored_result());
     }
+    if version.number() >= 9 {
+        transactions::later_notes().iter().for_each(|note| all.record("later note", note));
+    }
     all.lines
 }
 

@@ -1,7 +1,7 @@
 //! Samples of the messages and records of Paxos, counters and the batch log.
 
 use bytes::Bytes;
-use starling_message::attempt::{Commit, Lock, Note, Part, StoredResult};
+use starling_message::attempt::{Commit, LaterLock, LaterNote, Lock, Note, Part, StoredResult};
 use starling_message::{
     Accepted, BatchLogRequest, LoggedBatch, PartitionAnswer, PartitionRequest, PartitionStep, PaxosState, Payload,
     Prepare, Promise, Proposal, ReplicaAnswer, ReplicaRequest,
@@ -57,10 +57,17 @@ pub fn answers() -> Vec<ReplicaAnswer> {
     answers.map(|answer| ReplicaAnswer::Partition(Box::new(answer))).into()
 }
 
+const LOCK: Lock = Lock { attempt: u128::MAX / 3, token: Token(-5), began: BALLOT, deadline: BALLOT + 2_000_000 };
+
+pub fn later_notes() -> [LaterNote; 2] {
+    let lock = LaterLock { is_read_lock: true, decision_key: 77, ..LOCK.into() };
+    let commit = Some(Commit { stamp: BALLOT, parts: Vec::new() });
+    [LaterNote::Locked(lock), LaterNote::Decided { attempt: Some(78), commit }]
+}
+
 pub fn notes() -> [Note; 3] {
-    let lock = Lock { attempt: u128::MAX / 3, token: Token(-5), began: BALLOT, deadline: BALLOT + 2_000_000 };
     let part = Part { table: (1_024, 2), key: payload("key"), mutations: vec![payload("a mutation")] };
-    [Note::Locked(lock), Note::Committed(Commit { stamp: BALLOT, parts: vec![part] }), Note::Aborted]
+    [Note::Locked(LOCK), Note::Committed(Commit { stamp: BALLOT, parts: vec![part] }), Note::Aborted]
 }
 
 pub fn stored_result() -> StoredResult {

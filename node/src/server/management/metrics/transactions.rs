@@ -144,6 +144,16 @@ fn write_attempts(page: &mut Page<'_>, node: &Node) -> fmt::Result {
          contention` names the partitions.",
         waits,
     )?;
+    page.counter(
+        "paxos_shared_requests",
+        "Times that a read or write has shared the Paxos round of another request for its partition.",
+        metrics.riders.load(Ordering::Relaxed),
+    )?;
+    page.counter(
+        "transactions_refused_early",
+        "Transactions that were refused because too many others waited for their partition.",
+        metrics.refused_early.load(Ordering::Relaxed),
+    )?;
     page.bounded(
         "transaction_waiters",
         "Requests that wait for a partition of a transactional table at this coordinator.",

@@ -25,7 +25,7 @@ use crate::snapshots::restored_parts;
 use crate::transactions::linearizability::{Entry, Visibility, check_against};
 use crate::transactions::{Envelope, Reply, Treatment};
 use crate::world::{Phase, World};
-use model::{ACCOUNTS, Accounts, Answer, Kind, Operation};
+use model::{ACCOUNTS, Accounts, Answer, Kind, Operation, SHARING_A_PARTITION};
 
 const TABLES: [&str; 2] = ["accounts", "savings"];
 
@@ -46,6 +46,8 @@ pub(super) struct Bank {
     has_view: bool,
     /// One in so many messages of Paxos is lost, is delayed or kills a node; 0 for none.
     trouble_one_in: u64,
+    /// Whether most requests go to one coordinator and one partition, so that they share rounds.
+    is_crowded: bool,
     calls: BTreeMap<usize, Call>,
     history: Vec<Entry<Operation, Answer>>,
     requests: i64,
@@ -61,15 +63,17 @@ impl Bank {
         shape.mix.iter_mut().for_each(|mix| mix.snapshots = mix.snapshots.max(1));
         let has_faults = !shape.is_calm && shape.mix.as_ref().is_some_and(|mix| mix.plan.is_none());
         let trouble_one_in = if has_faults { random.pick(&[0, 30, 100]) } else { 0 };
-        (
-            Box::new(Bank { has_view: random.one_in(2), trouble_one_in, ..Bank::default() }),
-            random.between(2, 5) as usize,
-        )
+        let (has_view, is_crowded) = (random.one_in(2), random.one_in(2));
+        let clients = if is_crowded { random.between(5, 7) } else { random.between(2, 5) };
+        (Box::new(Bank { has_view, trouble_one_in, is_crowded, ..Bank::default() }), clients as usize)
     }
 
     fn draw(&mut self, world: &mut World) -> Call {
         let kind = match world.random.below(16) {
             _ if world.phase == Phase::Final => Kind::Audit,
+            _ if self.is_crowded && world.random.one_in(2) => {
+                world.random.pick(&[Kind::Open, Kind::Mark, Kind::MarkIfExists, Kind::Read, Kind::Approve])
+            }
             0..3 => Kind::Open,
             3..9 => Kind::Transfer(world.random.between(1, 15) as i64),
             9..11 => Kind::Audit,
@@ -77,7 +81,8 @@ impl Bank {
             12 => Kind::Read,
             _ => world.random.pick(&[Kind::Close, Kind::Mark, Kind::MarkIfExists, Kind::MarkBoth]),
         };
-        let first = world.random.below(ACCOUNTS as u64) as usize;
+        let lowest = if self.is_crowded && !world.random.one_in(3) { SHARING_A_PARTITION } else { 0 };
+        let first = world.random.between(lowest as u64, ACCOUNTS as u64 - 1) as usize;
         let accounts = [first, (first + world.random.between(1, ACCOUNTS as u64 - 1) as usize) % ACCOUNTS];
         self.requests += 1;
         let (operation, has_id) = (Operation { kind, accounts, number: self.requests }, world.random.one_in(2));
@@ -148,6 +153,7 @@ impl Workload for Bank {
         else {
             return world.idle(client);
         };
+        let node = if self.is_crowded && !world.random.one_in(4) { world.open_nodes(client)[0] } else { node };
         if self.balances.is_some() {
             let parameters =
                 Parameters { paging_state: self.viewed.1.clone(), ..Parameters::new(Quorum, BoundValues::NONE) };

@@ -3,6 +3,8 @@
 use crate::transactions::linearizability::Model;
 
 pub(super) const ACCOUNTS: usize = 5;
+/// The accounts from this one on share a partition.
+pub(super) const SHARING_A_PARTITION: usize = 3;
 /// A transfer leaves at least this balance. Accounts are opened with 0, so all balances add up to 0.
 const BALANCE_MIN: i64 = -20;
 
@@ -44,11 +46,11 @@ pub(super) struct Operation {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Answer(pub Vec<Option<i64>>, bool);
 
-/// The table of an account, and its WHERE clause. The last two accounts share a partition.
+/// The table of an account, and its WHERE clause.
 pub(super) fn place(account: usize) -> (&'static str, String) {
     match account {
         0 | 1 => ("sim.accounts", format!("k = {account}")),
-        _ => ("sim.savings", format!("k = {} AND c = {account}", account.min(3))),
+        _ => ("sim.savings", format!("k = {} AND c = {account}", account.min(SHARING_A_PARTITION))),
     }
 }
 

@@ -6,9 +6,11 @@ use std::sync::atomic::Ordering;
 
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_ring::ConsistencyLevel::Serial;
+use starling_ring::Token;
 use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Treatment};
+use starling_storage::model::{ReadCommand, ReadTarget};
 
-use super::{Cast, cluster, cql, dropping, stop_transactions};
+use super::{Cast, cluster, cql, dropping, stop_transactions, with_planted_bugs};
 
 /// Only the write to `sim.b` has the text, so its messages are larger than this.
 const LARGE_BYTES: usize = 2_000;
@@ -212,25 +214,60 @@ fn keeps_the_next_write() -> bool {
     audit(&mut script, cast.y) == Some([99, 7])
 }
 
-macro_rules! with_planted_bugs {
-    ($($name:ident: $holds:ident, $flaw:ident;)*) => {$(
-        #[test]
-        fn $name() {
-            assert!($holds());
-            if starling_planted::CAN_BE_PLANTED {
-                #[cfg(feature = "planted")]
-                starling_planted::Flaw::plant(Some(starling_planted::Flaw::$flaw));
-                assert!(!$holds(), "the scenario does not find the planted bug");
-            }
+/// The bytes of all decisions on a node.
+fn decision_bytes(script: &Script, node: usize) -> usize {
+    let cluster = script.node(node).unwrap().cluster_state().unwrap();
+    let [_, decisions] = cluster.schema().table("sim", "a").unwrap().transaction_state().unwrap();
+    let all = ReadCommand::of_stored(decisions, false, ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX });
+    script.store(node).unwrap().read(&all).unwrap().encode().len()
+}
+
+/// The nodes notice that C is down.
+fn bank_without_c() -> (Script, Cast) {
+    let (mut script, cast) = bank(|layout| layout, "");
+    script.crash(cast.c);
+    script.run_for(30_000);
+    (script, cast)
+}
+
+fn decisions_do_not_pile_up_in_an_outage() -> bool {
+    let (mut script, cast) = bank_without_c();
+    let [first, second] = [20, 200].map(|transfers| {
+        (0..transfers).for_each(|_| _ = run(&mut script, cast.x, &transfer_with(LARGE_BYTES)));
+        decision_bytes(&script, cast.a)
+    });
+    println!("the decisions have {first} bytes after 20 transfers, and {second} after 220");
+    audit(&mut script, cast.y) == Some([-120, 320]) && second <= 2 * first
+}
+
+/// A transfer is applied to `sim.a` only, and then its coordinator commits other transactions.
+fn a_needed_decision_is_not_replaced() -> bool {
+    let (mut script, cast) = bank_without_c();
+    run(&mut script, cast.x, "CREATE TABLE sim.c (k int PRIMARY KEY, n bigint) WITH transactional_mode = 'full'");
+    let mut large_accepts = 0..;
+    script.intercept(move |message| match message.step {
+        // The first two have the decision.
+        Step::Accept if message.size_bytes > LARGE_BYTES && !message.is_answer && large_accepts.next() >= Some(2) => {
+            Treatment::Drop
         }
-    )*};
+        _ => Treatment::Deliver,
+    });
+    assert!(!script.ask(cast.x, cql(&transfer_with(LARGE_BYTES))).is_success());
+    let other = "BEGIN BATCH UPDATE sim.a SET note = '' WHERE k = 0; UPDATE sim.c SET n = 1 WHERE k = 0; APPLY BATCH";
+    (0..3).for_each(|_| _ = run(&mut script, cast.x, other));
+    script.run_for(10_000);
+    script.deliver_all();
+    (0..3).find_map(|_| audit(&mut script, cast.y)) == Some([99, 101])
 }
 
 with_planted_bugs! {
+    an_outage_does_not_fill_the_disks_with_decisions: decisions_do_not_pile_up_in_an_outage, DecisionKeysAreNew;
+    a_key_is_reused_only_after_its_writes: a_needed_decision_is_not_replaced, DecisionKeyReusedEarly;
     a_decision_outlasts_its_locks: is_whole_after_a_long_outage, DecisionOutlivedByLock;
     a_waiter_does_not_block_the_unlock: is_finished_by_the_first_waiter, WaiterKeepsQueue;
     a_committed_write_is_never_refused: is_applied_despite_a_new_view, ApplyChecksViewKeys;
     a_coordinator_does_not_commit_after_its_deadline: refuses_to_commit_late, CommitAfterDeadline;
+    nothing_is_applied_before_the_decision: refuses_to_commit_late, EarlyStepDoesNotWait;
     the_next_write_is_later_than_a_transaction: keeps_the_next_write, ApplyBelowStamp;
 }
 
@@ -305,9 +342,9 @@ fn a_transaction_past_a_limit_sends_nothing() {
         assert!(!message.step.is_of_paxos(), "{message:?}");
         Treatment::Deliver
     });
-    let keys = Vec::from_iter((0..33).map(|key| key.to_string())).join(", ");
+    let keys = Vec::from_iter((0..101).map(|key| key.to_string())).join(", ");
     let many = format!("BEGIN TRANSACTION UPDATE sim.a SET n = 1 WHERE k IN ({keys}); COMMIT TRANSACTION");
-    let large = format!("UPDATE sim.a SET note = '{}' WHERE k IN (1, 2)", "x".repeat(600_000));
+    let large = format!("UPDATE sim.a SET note = '{}' WHERE k IN (1, 2, 3, 4, 5, 6, 7)", "x".repeat(600_000));
     for text in [many, large] {
         let reply = script.ask(cast.x, cql(&text));
         assert!(matches!(&reply, Reply::Error(CqlError::Invalid(cause)) if cause.contains("too large")), "{reply:?}");

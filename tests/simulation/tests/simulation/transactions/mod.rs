@@ -3,6 +3,7 @@
 
 mod batch_log;
 mod checker;
+mod contention;
 mod every_message;
 mod expiry;
 mod future_data;
@@ -29,6 +30,22 @@ mod wrong_clocks;
 
 use starling_simulation::transactions::model::{Answer, Contents, Operation};
 use starling_simulation::transactions::{Envelope, Increment, Layout, Reply, Request, Script, Step, Treatment, Work};
+
+/// Defines tests: a scenario must hold, and must not hold with a planted bug.
+macro_rules! with_planted_bugs {
+    ($($name:ident: $holds:ident, $flaw:ident;)*) => {$(
+        #[test]
+        fn $name() {
+            assert!($holds());
+            if starling_planted::CAN_BE_PLANTED {
+                #[cfg(feature = "planted")]
+                starling_planted::Flaw::plant(Some(starling_planted::Flaw::$flaw));
+                assert!(!$holds(), "the scenario does not find the planted bug");
+            }
+        }
+    )*};
+}
+use with_planted_bugs;
 
 /// The partition that scripts use.
 const KEY: i32 = 0;

@@ -1,20 +1,27 @@
 //! Runs BEGIN TRANSACTION, and the plain writes of transactional tables. docs/TRANSACTIONS.md describes the protocol.
 //!
-//! A transaction on one partition is one round. Any other transaction that writes takes locks ([`locking`]), as does a
-//! [`read_only`] transaction whose partitions keep changing. All end in [`result`].
+//! A transaction on one partition is one round. Any other transaction that writes takes locks, as does a [`read_only`] transaction
+//! whose partitions keep changing. Its [`state`] passes through [`locking`], [`checking`] and [`committing`]. All end in [`result`].
 
+mod checking;
+mod committing;
+mod decision_keys;
 mod locking;
 mod read_only;
 pub(super) mod result;
+mod state;
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_message::Ballot;
 use starling_query::plan::transaction::{BoundTransaction, Participant, Reading};
 use starling_ring::ConsistencyLevel;
 use starling_ring::requirement::RequirementError;
+use starling_storage::model::TableRef;
 
+use super::purpose::Purpose;
 use super::step::{Action, AfterStep, Ends, Seen, Step};
 use super::{Proposer, Transaction};
 use crate::coordinator::call::ClientCall;
@@ -23,6 +30,7 @@ use crate::shared::client::Parameters;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::metrics::Locality;
 use crate::shared::workloads::work::READ_BYTE_NS;
+pub(super) use decision_keys::DecisionKeys;
 
 /// A client's transaction, across its attempts.
 pub(super) struct Request {
@@ -43,7 +51,12 @@ impl Request {
         let Participant { table, token, key, is_written, .. } = self.bound.participants()[participant].clone();
         let (trace, deadline_ms) = (self.call.trace, self.deadline_ms);
         let level = if is_written { self.level } else { ConsistencyLevel::Quorum };
-        move |then| Step::new(action, trace, then).at(table, (token, key), level, deadline_ms)
+        let is_part_of_write = !self.bound.is_read_only();
+        move |then| {
+            let mut step = Step::new(action, trace, then);
+            step.is_part_of_write = is_part_of_write;
+            step.at(table, (token, key), level, deadline_ms)
+        }
     }
 
     /// The error of a transaction that has written nothing, and whose time is up.
@@ -60,8 +73,38 @@ impl Request {
     }
 }
 
-/// The results of steps that run at the same time, each with its participant.
-type Results = Vec<(usize, Result<Seen, CqlError>)>;
+impl Transaction {
+    /// See [`Step::waits`].
+    fn set_waits(&mut self, waits: bool) {
+        if let Purpose::Step(step) = &mut self.purpose {
+            step.waits = waits;
+        }
+    }
+}
+
+/// For each participant that is read without a lock: the incarnation and the last write that its first read has found.
+struct Versions(Vec<Option<(TableRef, Ballot)>>);
+
+impl Versions {
+    fn new(participants: usize) -> Self {
+        Versions(vec![None; participants])
+    }
+
+    fn note(&mut self, participant: usize, seen: &Seen) {
+        self.0[participant].get_or_insert((seen.table, seen.last_write));
+    }
+
+    fn has_changed(&self, participant: usize, seen: &Seen) -> bool {
+        self.0[participant].is_some_and(|first| first != (seen.table, seen.last_write))
+    }
+
+    fn tables(&self) -> impl Iterator<Item = TableRef> {
+        self.0.iter().flatten().map(|(table, _)| *table)
+    }
+}
+
+/// The results of steps that run at the same time, in the order of their participants.
+type Results = Vec<(usize, Ends)>;
 
 /// Returns a function that makes the continuation for each of `count` steps. The last step to end calls `then`.
 fn join(
@@ -73,11 +116,12 @@ fn join(
         let shared = shared.clone();
         Box::new(move |this, ends, turn| {
             let mut guard = shared.lock();
-            guard.0.push((participant, ends.result));
+            guard.0.push((participant, ends));
             if guard.0.len() == count
-                && let (results, Some(then)) = std::mem::take(&mut *guard)
+                && let (mut results, Some(then)) = std::mem::take(&mut *guard)
             {
                 drop(guard);
+                results.sort_unstable_by_key(|(participant, _)| *participant);
                 then(this, results, turn);
             }
         })
@@ -118,7 +162,7 @@ impl Proposer {
         match (is_read_only, request.bound.is_single_round()) {
             (true, _) => self.read_twice(request, 0, turn),
             (false, true) => self.run_whole(request, turn),
-            (false, false) => self.begin_locking(request, turn),
+            (false, false) => self.begin_locking(request, 0, turn),
         }
     }
 
@@ -126,12 +170,12 @@ impl Proposer {
         let action =
             Action::Whole { bound: request.bound.clone(), request_id: request.request_id, now_s: request.now_s };
         let step = request.step(0, action);
-        let then = move |this: &Proposer, Ends { result, .. }: Ends, turn: &mut WorkBatch| match result {
+        let then = move |this: &Proposer, result: Ends, turn: &mut WorkBatch| match result {
             Ok(Seen { stored: Some(stored), covers_level, .. }) => {
                 this.repeat_result(request, &stored, covers_level, turn)
             }
             Ok(Seen { effects: Some(effects), .. }) => this.answer(request, Ok((effects.is_applied, effects.cells))),
-            Ok(_) => this.begin_locking(request, turn),
+            Ok(_) => this.begin_locking(request, 0, turn),
             Err(error) => this.answer(request, Err(error)),
         };
         let mut transaction = step(Box::new(then));
@@ -151,7 +195,7 @@ impl Proposer {
     }
 
     /// Whether a table was truncated or dropped since a step has read it.
-    fn is_gone(&self, table: starling_storage::model::TableRef) -> bool {
+    fn is_gone(&self, table: TableRef) -> bool {
         self.context.cluster_state().is_none_or(|cluster| cluster.table(table.id).is_none_or(|now| now.table != table))
     }
 }

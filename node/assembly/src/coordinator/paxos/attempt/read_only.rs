@@ -3,24 +3,21 @@
 
 use std::sync::atomic::Ordering;
 
-use starling_message::Ballot;
 use starling_planted::Flaw;
 use starling_query::plan::transaction::Reading;
-use starling_storage::model::TableRef;
 
-use super::{Request, Results, join};
+use super::{Request, Results, Versions, join, state};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::Proposer;
 use crate::coordinator::paxos::step::Action;
 
-/// After this many attempts have met changes, the transaction takes locks.
+/// After this many attempts have met changes, the transaction takes read locks.
 const CONFLICTS_MAX: u32 = 2;
 
 struct Attempt {
     request: Request,
     reading: Reading,
-    /// For each participant, the incarnation and the last write that its first read has found.
-    versions: Vec<Option<(TableRef, Ballot)>>,
+    versions: Versions,
     /// Whether the last pass has begun.
     is_checked: bool,
     conflicts: u32,
@@ -29,21 +26,29 @@ struct Attempt {
 impl Proposer {
     pub(super) fn read_twice(&self, request: Request, conflicts: u32, turn: &mut WorkBatch) {
         if conflicts >= CONFLICTS_MAX {
-            return self.begin_locking(request, turn);
+            return self.begin_locking(request, state::CONFLICTS_MAX, turn);
         }
         let (reading, count) =
             (Reading::new(&request.bound, self.read_time_s(&request)), request.bound.participants().len());
         let is_checked = count <= 1 || Flaw::ReadOnlyReadsOnce.is_planted();
         self.next_pass(
-            Box::new(Attempt { request, reading, versions: vec![None; count], is_checked, conflicts }),
+            Box::new(Attempt { request, reading, versions: Versions::new(count), is_checked, conflicts }),
             turn,
         );
     }
 
+    /// Tries once without locks, and then takes them.
+    pub(super) fn read_once_more(&self, request: Request, turn: &mut WorkBatch) {
+        self.read_twice(request, CONFLICTS_MAX - 1, turn);
+    }
+
     fn next_pass(&self, mut attempt: Box<Attempt>, turn: &mut WorkBatch) {
-        let all = 0..attempt.versions.len();
+        let all = 0..attempt.request.bound.participants().len();
         let mut commands =
             Vec::from_iter(all.clone().filter_map(|at| Some((at, Some(attempt.reading.next_command(at)?)))));
+        // The check does not wait for a write lock, because the write would fail it. The first attempt at several partitions does not
+        // wait either, so that a reader of busy partitions has time left for locks.
+        let waits = !commands.is_empty() && (attempt.conflicts > 0 || all.len() == 1);
         if commands.is_empty() {
             if attempt.reading.is_outdated_at(self.read_time_s(&attempt.request)) {
                 return self.read_again(*attempt, turn);
@@ -66,22 +71,26 @@ impl Proposer {
             commands.into_iter().map(|(at, command)| (at, attempt.request.step(at, Action::Read(command)))),
         );
         let after = join(steps.len(), |this, results, turn| this.on_pass(attempt, results, turn));
-        steps.into_iter().for_each(|(at, step)| self.admit(step(after(at)), turn));
+        for (at, step) in steps {
+            let mut read = step(after(at));
+            read.set_waits(waits);
+            self.enqueue(read, turn);
+        }
     }
 
     fn on_pass(&self, mut attempt: Box<Attempt>, results: Results, turn: &mut WorkBatch) {
         let mut has_changed = false;
-        for (at, result) in results {
-            let fed = result.and_then(|seen| {
-                let version = (seen.table, seen.last_write);
-                has_changed |= *attempt.versions[at].get_or_insert(version) != version;
+        for (at, ends) in results {
+            let fed = ends.and_then(|seen| {
+                has_changed |= seen.is_blocked || attempt.versions.has_changed(at, &seen);
+                attempt.versions.note(at, &seen);
                 seen.data.map_or(Ok(()), |data| attempt.reading.feed(at, data))
             });
             if let Err(error) = fed {
                 return self.answer(attempt.request, Err(error));
             }
         }
-        if has_changed || attempt.versions.iter().flatten().any(|(table, _)| self.is_gone(*table)) {
+        if has_changed || attempt.versions.tables().any(|table| self.is_gone(table)) {
             return self.read_again(*attempt, turn);
         }
         self.next_pass(attempt, turn);

@@ -17,7 +17,7 @@ use super::Request;
 use crate::coordinator::dispatcher::step::Replication;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::Proposer;
-use crate::coordinator::paxos::purpose::KEPT_MUTATION_BYTES_MAX;
+use crate::coordinator::paxos::evaluation::KEPT_MUTATION_BYTES_MAX;
 use crate::coordinator::write::legs::limited_write_leg;
 use crate::coordinator::write::preparation::{Exemption, Ready};
 use crate::shared::client::{ClientResponse, ColumnMetadata, RowsMetadata};
