@@ -59,7 +59,7 @@ fn explain_names_the_level_of_a_read_in_the_mode_full() {
     let (_cluster, mut client) = start("transaction-explain");
     for (condition, level) in [("WHERE k = 1", "SERIAL"), ("", "QUORUM")] {
         let plan = client.query(&format!("EXPLAIN SELECT n FROM t {condition}"), Quorum).unwrap();
-        assert_eq!(String::from_utf8_lossy(plan[0][0].as_ref().unwrap()), format!("Read ks.t at {level}"));
+        assert_eq!(String::from_utf8_lossy(plan[0][0].as_ref().unwrap()).trim_end(), format!("Read ks.t at {level}"));
     }
 }
 
