@@ -57,38 +57,55 @@ pub enum Flaw {
     /// A restore leaves out the committed writes whose partitions are still locked.
     RestoreIgnoresLocks,
     /// A write that shares a round does not see the writes before it.
+    #[doc(hidden)]
     RiderMissesWrites,
     /// The writes of a shared round have one timestamp.
+    #[doc(hidden)]
     RidersShareStamp,
     /// The first timestamps of a shared round may be below those of the round before it.
+    #[doc(hidden)]
     SharedStampsOverlap,
     /// A request that shares a round and writes nothing is answered before the round's proposal is decided.
+    #[doc(hidden)]
     RiderAnswersEarly,
     /// The writes of a shared round are answered without their consistency level.
+    #[doc(hidden)]
     RidersMissLevel,
     /// A retry shares a round with its original.
+    #[doc(hidden)]
     RetrySharesRound,
     /// A step that was prepared early proposes before the step that it depends on has ended.
+    #[doc(hidden)]
     EarlyStepDoesNotWait,
     /// A transaction commits without checking the partitions that it has only read.
+    #[doc(hidden)]
     ReadsAreNotChecked,
     /// A write does not wait for a read lock.
+    #[doc(hidden)]
     WriteIgnoresReadLock,
     /// A transaction waits for a lock while it holds later locks.
+    #[doc(hidden)]
     WaitsWithLaterLocks,
     /// Each request runs a round of its own.
+    #[doc(hidden)]
     RoundsAreNotShared,
     /// Locking and unlocking count as writes, so they make readers begin again.
+    #[doc(hidden)]
     LockChangesVersion,
     /// A transaction takes write locks on the partitions that it only reads.
+    #[doc(hidden)]
     ReadsAreLocked,
     /// A transaction locks its partitions one after the other.
+    #[doc(hidden)]
     LocksOneByOne,
     /// Transactions wait although they cannot finish in time.
+    #[doc(hidden)]
     HopelessRequestsWait,
     /// Each decision gets a new key, also while a node is down.
+    #[doc(hidden)]
     DecisionKeysAreNew,
     /// The key of a decision is used again while its attempt still has a lock.
+    #[doc(hidden)]
     DecisionKeyReusedEarly,
 }
 

@@ -82,5 +82,6 @@ def transfers(run: Run, rounds: int = 3, duration: int = 30, keys: int = 20_000,
     measure(run, cluster, f"{keys:,} accounts", f"{flags} {keys} --seed 2", duration, PURGE_S)
     measure(run, cluster, "8 accounts", f"{flags} 8", duration, 1)
     for name, accounts in ((f"{keys:,} accounts", keys), ("8 accounts", 8)):
-        measure(run, cluster, f"{name}, 800 clients", f"--workload transfers --in-flight 800 --keys {accounts} --seed 3", duration, 3)
+        crowded = f"--workload transfers --in-flight 800 --keys {accounts} --seed 3"
+        measure(run, cluster, f"{name}, 800 clients", crowded, duration, 3)
     on_one_node(run, sync, f"{keys:,} accounts", f"{flags} {keys}", rounds, duration)
