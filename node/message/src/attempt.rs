@@ -164,7 +164,7 @@ impl LaterNote {
     }
 }
 
-/// What an attempt's decision asks of the holder of one of its locks.
+/// The decision about an attempt, for a node that removes one of the attempt's locks.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Decided<'a> {

@@ -86,13 +86,13 @@ pub struct Prepare {
 /// The value that one instance of Paxos decides.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// The ballot at which it was first proposed. That identifies it. Its writes have timestamps up to this one, in the same second.
+    /// The proposal's first ballot, which identifies the proposal. Its writes have timestamps up to this ballot, in the same second.
     pub origin: Ballot,
     /// The datacenter whose replicas decide it (LOCAL_SERIAL); `None` if all replicas do.
     pub datacenter: Option<String>,
     /// The encoded `Mutation`s of the table and its companions. An empty proposal only ends the earlier rounds.
     pub mutations: Vec<Payload>,
-    /// The origins of the last decided writes, in ascending order, up to and including this one. Locks need not be listed.
+    /// The origins of the last decided writes, in ascending order, up to and including this proposal. Locks need not be listed.
     pub history: Vec<Ballot>,
     /// The history says nothing about origins up to this one.
     pub forgotten: Ballot,

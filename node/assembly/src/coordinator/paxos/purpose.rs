@@ -1,4 +1,4 @@
-//! What a transaction is for: what it reads, and how it answers.
+//! The purpose of a transaction, with its read command and its answer to the client.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -14,7 +14,7 @@ use crate::plan::modification::assignment::Change;
 use crate::plan::modification::cells::check_cells;
 use crate::plan::values::BoundValue;
 
-/// What assignments do to a column.
+/// The effect of assignments on a column.
 #[derive(Clone, PartialEq)]
 enum Effect<'a> {
     Adds,

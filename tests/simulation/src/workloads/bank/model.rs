@@ -3,7 +3,7 @@
 use crate::transactions::linearizability::Model;
 
 pub(super) const ACCOUNTS: usize = 5;
-/// The accounts from this one on share a partition.
+/// The accounts from this index on share a partition.
 pub(super) const SHARING_A_PARTITION: usize = 3;
 /// A transfer leaves at least this balance. Accounts are opened with 0, so all balances add up to 0.
 const BALANCE_MIN: i64 = -20;

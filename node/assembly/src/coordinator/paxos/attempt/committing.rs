@@ -22,7 +22,7 @@ use crate::coordinator::paxos::{Proposer, dropped};
 use crate::coordinator::write::legs::{mutation_bytes_max, too_large};
 use crate::coordinator::write::preparation::Origin;
 
-/// What an attempt does if it commits.
+/// The result and the writes of an attempt that commits.
 struct Changes {
     stamp: Stamp,
     effects: Effects,
