@@ -177,7 +177,7 @@ impl ColumnTerms {
     fn analyse(&self, ordered: &[u8], found: &mut dyn FnMut(&[u8])) {
         if let Some(words) = &self.words {
             let mut has_words = false;
-            words.for_each_word(&String::from_utf8_lossy(ordered), |word| {
+            words.for_each_term(&String::from_utf8_lossy(ordered), |word| {
                 has_words = true;
                 found(word.as_bytes());
             });

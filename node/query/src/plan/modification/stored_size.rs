@@ -77,7 +77,7 @@ fn entries_bytes(table: &Table, index: &Index, partition: &Partition) -> usize {
             parts.iter().map(|part| analyzer.split(&String::from_utf8_lossy(part)).count()).sum()
         });
         if let Some(analyzer) = words {
-            parts.iter().for_each(|part| analyzer.for_each_word(&String::from_utf8_lossy(part), |_| count += 1));
+            parts.iter().for_each(|part| analyzer.for_each_term(&String::from_utf8_lossy(part), |_| count += 1));
         }
         let term_bytes = (parts[0].len() + parts[1].len()).min(count * TERM_BYTES_MAX);
         term_bytes + count * (ENTRY_BYTES + partition.key.len() + clustering.len())

@@ -123,7 +123,7 @@ impl Pattern {
             Analysis::Tokens(analyzer) => {
                 self.is_all_in(|take| analyzer.tokens(&value).iter().for_each(|token| take(token)))
             }
-            Analysis::AllWords(words) => self.is_all_in(|take| words.for_each_word(&value, take)),
+            Analysis::AllWords(words) => self.is_all_in(|take| words.for_each_term(&value, take)),
         }
     }
 

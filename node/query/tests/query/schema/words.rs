@@ -80,6 +80,26 @@ fn what_people_type_has_the_words_of_the_text() {
 }
 
 #[test]
+fn a_text_is_found_without_its_accents_and_prepositions() {
+    for (option, text, typed) in [
+        ("english", "Beyoncé's résumé clichés", "beyonce resume cliche"),
+        ("spanish", "MARÍA nació en París, ESPAÑA; almace\u{301}n", "maria nacio paris españa almacen"),
+        ("catalan", "notícia català", "noticia catala"),
+        ("portuguese", "mãe português maçã Lisboa", "mae portugues maca até Lisboa"),
+        ("french", "L’amitié des réfugiés, Paris", "amitie refugies à Paris"),
+        ("german", "Geschenk Kinder", "Geschenk für Kinder fur"),
+        ("italian", "parlerò", "parlero"),
+    ] {
+        let (schema, mut terms) = (schema(option), Vec::new());
+        let analyzer = schema.keyspaces["ks"].tables["t"].indexes[0].word_analyzer().unwrap();
+        analyzer.for_each_term(text, |term| terms.push(term.to_owned()));
+        let sought = words_in(&schema, typed);
+        assert!(sought.split('|').all(|word| terms.iter().any(|term| term == word)), "{sought} in {terms:?}");
+    }
+    assert_ne!(words("french", "CD"), words("french", "CDI"));
+}
+
+#[test]
 fn a_word_that_resembles_a_stop_word_is_kept() {
     for (option, text, expected) in [
         ("italian", "Sara faro", "sar|far"),

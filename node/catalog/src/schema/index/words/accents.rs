@@ -47,6 +47,8 @@ const LANGUAGES: [(Algorithm, &str, &str); 8] = [
 
 /// A trim removes an end only if this many letters remain. Shorter stems would join unrelated words, such as Spanish `serie` and `ser`.
 const TRIMMED_LETTERS_MIN: usize = 4;
+/// The same for a trim that replaces an end by a shorter one. French `CDI` must not become `CD`.
+const SHORTENED_LETTERS_MIN: usize = 3;
 
 /// A stemmer that ignores accents.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +72,10 @@ impl PlainStemmer {
 
     /// Replaces a word by its stem, which has no accents.
     pub fn stem(&self, word: &mut String) {
+        // The English stemmer knows no ending with accents.
+        if self.algorithm == Algorithm::English && !word.is_ascii() {
+            *word = to_ascii(word);
+        }
         if let Some((plain, ending)) = self.endings.iter().find(|(plain, _)| word.ends_with(plain.as_str()))
             && (word.is_ascii() || self.without_accents(word) == *word)
         {
@@ -78,7 +84,8 @@ impl PlainStemmer {
         stem(self.algorithm, word);
         if let Some(&(old, new)) = self.trims.iter().find(|(old, _)| word.ends_with(*old)) {
             let start = word.len() - old.len();
-            if !new.is_empty() || word[..start].chars().count() >= TRIMMED_LETTERS_MIN {
+            let letters_min = if new.is_empty() { TRIMMED_LETTERS_MIN } else { SHORTENED_LETTERS_MIN };
+            if new.len() >= old.len() || word[..start].chars().count() + new.chars().count() >= letters_min {
                 word.replace_range(start.., new);
             }
         }
@@ -90,7 +97,7 @@ impl PlainStemmer {
     /// Spanish keeps its `ñ`, which tells `año` from `ano`.
     pub fn without_accents(&self, word: &str) -> String {
         match self.algorithm {
-            Algorithm::Spanish => Vec::from_iter(word.split('ñ').map(to_ascii)).join("ñ"),
+            Algorithm::Spanish => Vec::from_iter(word.split(['ñ', 'Ñ']).map(to_ascii)).join("ñ"),
             _ => to_ascii(word),
         }
     }

@@ -70,11 +70,37 @@ impl WordAnalyzer {
     /// Calls `found` with each word of a text, in their order. No word is empty.
     pub fn for_each_word(&self, text: &str, mut found: impl FnMut(&str)) {
         let mut word = String::new();
-        let mut take = |token: &str| {
+        self.for_each_token(text, |token| {
             if self.reduce(token, &mut word) {
                 found(&word);
             }
-        };
+        });
+    }
+
+    /// Calls `found` with each term under which a search finds a text. Besides the words of the text, these are the words that a query
+    /// has if it leaves out the accents: `María` has the stem `mar`, and `maria` has `mari`.
+    #[doc(hidden)]
+    pub fn for_each_term(&self, text: &str, mut found: impl FnMut(&str)) {
+        let stemmer = self
+            .filters
+            .iter()
+            .find_map(|filter| if let WordFilter::PlainStem(one) = filter { Some(one) } else { None });
+        let (mut word, mut plain) = (String::new(), String::new());
+        self.for_each_token(text, |token| {
+            if !self.reduce(token, &mut word) {
+                return;
+            }
+            found(&word);
+            if let Some(stemmer) = stemmer.filter(|_| !token.is_ascii())
+                && self.reduce(&stemmer.without_accents(&composed(token)), &mut plain)
+                && plain != word
+            {
+                found(&plain);
+            }
+        });
+    }
+
+    fn for_each_token(&self, text: &str, mut take: impl FnMut(&str)) {
         match self.tokenizer {
             Tokenizer::Standard if self.version == 1 || text.is_ascii() => text.unicode_words().for_each(take),
             Tokenizer::Standard => {
@@ -103,8 +129,7 @@ impl WordAnalyzer {
     fn reduce(&self, token: &str, word: &mut String) -> bool {
         token.clone_into(word);
         if !word.is_ascii() {
-            // Keyboards and editors differ in how they write accents and apostrophes.
-            *word = ComposingNormalizerBorrowed::new_nfc().normalize(token).replace('’', "'");
+            *word = composed(token);
         }
         for filter in &self.filters {
             match filter {
@@ -138,6 +163,11 @@ impl WordAnalyzer {
         }
         !word.is_empty()
     }
+}
+
+/// Keyboards and editors differ in how they write accents and apostrophes.
+fn composed(token: &str) -> String {
+    ComposingNormalizerBorrowed::new_nfc().normalize(token).replace('’', "'")
 }
 
 /// Whether a character is in one of Unicode's blocks of emoji. Whole blocks keep the output the same when Unicode adds emoji to them.

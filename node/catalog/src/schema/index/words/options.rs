@@ -1,6 +1,6 @@
 //! Reads a [`WordAnalyzer`] from the options of an SAI or SASI index.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use frostem::Algorithm;
 use serde_json::Value;
@@ -24,6 +24,9 @@ const LANGUAGES: &str = "arabic ar, armenian hy, azerbaijani az, basque eu, cata
 
 /// The same words as in Lucene, so that English queries match the same rows as in other search engines.
 const ENGLISH_STOP_WORDS: &str = "a an and are as at be but by for if in into is it no not of on or such that the their then there these they this to was will with";
+
+/// Stop words with accents that everyday queries contain. They are dropped in both spellings.
+const FREQUENT_STOP_WORDS: &str = "à às até für während também también perché più è é";
 
 /// The words that lose their vowel before an apostrophe.
 const FRENCH_ELISIONS: &[&str] = &["c", "d", "j", "l", "m", "n", "qu", "s", "t", "jusqu", "lorsqu", "puisqu", "quoiqu"];
@@ -62,8 +65,10 @@ impl Language {
         // A stop word with accents is dropped only if it is also a stop word without them. Otherwise both spellings are kept, because
         // the plain spelling can be another word: Italian has `sarà` and `Sara`.
         if let (Some(WordFilter::Stop(words)), Some(stemmer)) = (&mut stop_words, &plain) {
-            let all = words.clone();
-            words.retain(|word| all.binary_search(&stemmer.without_accents(word)).is_ok());
+            let is_frequent = |word: &&String| FREQUENT_STOP_WORDS.split(' ').any(|frequent| frequent == *word);
+            let plain = words.iter().filter(is_frequent).map(|word| stemmer.without_accents(word));
+            let all = BTreeSet::from_iter(words.iter().cloned().chain(plain));
+            *words = all.iter().filter(|word| all.contains(&stemmer.without_accents(word))).cloned().collect();
         }
         let stem = plain.map_or(WordFilter::Stem(self.stemmer), WordFilter::PlainStem);
         [Some(self.lower_case()), apostrophes, stop_words, Some(stem)].into_iter().flatten().collect()
