@@ -38,6 +38,8 @@ fn completion_knows_keywords_and_the_schema() {
     for (text, typed, words) in [
         ("sel|", "sel", &["select "][..]),
         ("USE shop; SELECT * |", "", &["FROM "]),
+        ("# it's\nCONSISTENCY QUORUM #why\nSELECT * FROM sh|", "sh", &["shop."]),
+        ("CONSISTENCY ONE\nsel|", "sel", &["select "]),
         ("SELECT * FROM sh|", "sh", &["shop."]),
         ("SELECT * FROM system.loc|", "loc", &["local"]),
         ("SELECT * FROM shop.o|", "o", &["offers", "offers_changes", "orders"]),
@@ -60,7 +62,7 @@ fn a_script_can_have_hash_comments_and_consistency_commands() {
     let cluster = Cluster::of("console-split", 1);
     let batch = "BEGIN BATCH INSERT 1; INSERT 2; APPLY BATCH";
     let select = "SELECT '# a',\nconsistency\nFROM t";
-    let script = format!("# it's; é\nCONSISTENCY QUORUM # b\n{batch}; #c\nconsistency one;\n{select};\n# d");
+    let script = format!("# it's; é\nCONSISTENCY QUORUM #b\n{batch}; #c\nconsistency one;\n{select};\n# d");
     let expected = [("CONSISTENCY QUORUM", 2), (batch, 3), ("consistency one", 4), (select, 5)]
         .map(|(text, line)| json!({ "text": text, "line": line }));
     let answer = post(&cluster, "/v1/console/split", "", &json!({ "script": script }));

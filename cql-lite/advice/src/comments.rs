@@ -12,13 +12,25 @@ pub struct Tokens<'a> {
     lexer: Lexer<'a>,
     /// Whether a token has been read since the last semicolon.
     is_inside: bool,
+    /// Whether the last statement is a CONSISTENCY command, and its line has not ended. It has no semicolon to hide.
+    is_command: bool,
+    /// The end of the last token.
+    end: usize,
     comments: Vec<Range<usize>>,
 }
 
 impl<'a> Tokens<'a> {
     /// Starts at the beginning of the text.
     pub fn new(text: &'a str) -> Self {
-        Tokens { text, start: 0, lexer: Lexer::new(text), is_inside: false, comments: Vec::new() }
+        Tokens {
+            text,
+            start: 0,
+            lexer: Lexer::new(text),
+            is_inside: false,
+            is_command: false,
+            end: 0,
+            comments: Vec::new(),
+        }
     }
 
     /// The next token, with its offsets in the whole text.
@@ -26,7 +38,14 @@ impl<'a> Tokens<'a> {
         loop {
             let mut token = self.lexer.next_token();
             (token.start, token.end) = (self.start + token.start, self.start + token.end);
+            if self.is_command && self.text[self.end..token.start].contains(['\n', '\r']) {
+                (self.is_command, self.is_inside) = (false, false);
+            }
             let Some(length) = self.comment_at(token.start) else {
+                if !self.is_inside {
+                    self.is_command = self.text[token.start..token.end].eq_ignore_ascii_case("consistency");
+                }
+                self.end = token.end;
                 self.is_inside = token.kind != TokenKind::Semicolon;
                 return token;
             };
@@ -42,7 +61,7 @@ impl<'a> Tokens<'a> {
         let comment = rest.strip_prefix('#')?.split(['\n', '\r']).next()?;
         let begins_line = before.trim_end_matches([' ', '\t']).ends_with(['\n', '\r']);
         let stands_alone = comment.chars().next().is_none_or(|next| next.is_whitespace() || next == '#');
-        (!self.is_inside || begins_line || stands_alone).then_some(comment.len() + 1)
+        (!self.is_inside || self.is_command || begins_line || stands_alone).then_some(comment.len() + 1)
     }
 
     /// A part of the text that has been read, with spaces for these comments.

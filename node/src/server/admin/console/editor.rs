@@ -41,7 +41,7 @@ fn with_ended_commands(script: &str) -> String {
     loop {
         let token = lexer.next_token();
         if token.kind == TokenKind::Eof {
-            return text;
+            return text + &script[copied..];
         }
         if is_command && script[copied..token.start].contains(['\n', '\r']) {
             text.push(';');
@@ -72,16 +72,27 @@ pub(super) async fn split(Json(Script { script }): Json<Script>) -> Response {
     answer(tokio::task::spawn_blocking(build).await)
 }
 
+/// The text of the editor without `#` comments and with ended commands, and the offset of the cursor in it.
+fn editor_text(before: &str, after: &str) -> (String, usize) {
+    let (before, after) = (without_comments(before), without_comments(after));
+    // The word that stands for the cursor ends a command on the line before.
+    let mut text = with_ended_commands(&format!("{before} cursor"));
+    text.truncate(text.strip_suffix(" cursor").map_or(text.len(), str::len));
+    let cursor = text.len();
+    (text + &after, cursor)
+}
+
 /// The letters before the cursor, and the words that can replace them.
 pub(super) async fn complete(State(reports): State<Arc<Reports>>, Json(typing): Json<Typing>) -> Response {
     let build = move || {
         let (cluster, Typing { before, after, keyspace }) = (member_cluster_state(&reports)?, typing);
-        let (text, names) = (format!("{before}{after}"), names_in(cluster.schema()));
+        let (text, cursor) = editor_text(&before, &after);
+        let names = names_in(cluster.schema());
         let kind = |keyspace: &str, name: &str| kind_in(cluster.schema(), keyspace, name);
-        let context = Context::new(&text, before.len(), &names, &kind, keyspace.as_deref());
+        let context = Context::new(&text, cursor, &names, &kind, keyspace.as_deref());
         let (start, words) = context.complete(Context::for_statement);
         let words: Value = words.into_iter().take(WORDS_MAX).collect();
-        Ok(json!({ "typed": &before[start..], "words": words }))
+        Ok(json!({ "typed": &text[start..cursor], "words": words }))
     };
     answer(tokio::task::spawn_blocking(build).await)
 }

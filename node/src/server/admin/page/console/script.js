@@ -8,7 +8,7 @@ import { failure, result, runStatement } from "./result.js";
 /** @typedef {{text: string, line: number}} Statement */
 /** What lasts from one statement to the next. @typedef {{keyspace: string|null, consistency: string, mustStop: boolean}} Session */
 
-export const LEVELS = ["ONE", "LOCAL_ONE", "QUORUM", "LOCAL_QUORUM", "ALL", "SERIAL"];
+export const LEVELS = ["ONE", "LOCAL_ONE", "QUORUM", "LOCAL_QUORUM", "EACH_QUORUM", "ALL", "SERIAL", "LOCAL_SERIAL"];
 const CONSISTENCY = /^consistency\b\s*(.*)/is;
 const DESTRUCTIVE = /^(drop|truncate)\b/i;
 /** The results of earlier statements are removed. */
