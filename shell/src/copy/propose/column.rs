@@ -24,6 +24,7 @@ const TYPES: [CqlType; 10] = [
 ];
 /// The years 1800 to 2199, in milliseconds since 1970. Outside them, `1234-5-6` is more likely a code than a date.
 const LIKELY_MOMENTS: Range<i64> = -5_364_662_400_000..7_258_118_400_000;
+const ID_WORDS: [&str; 7] = ["id", "no", "nr", "number", "code", "key", "year"];
 const TRUTH_WORDS: [[&str; 2]; 5] =
     [["false", "true"], ["no", "yes"], ["falsch", "wahr"], ["faux", "vrai"], ["falso", "verdadero"]];
 
@@ -134,14 +135,16 @@ impl Profile {
         let doubt = grouped.map(|(text, mark)| {
             format!("if {text} is a number, set THOUSANDSSEP = '{}'", mark.to_string().replace('\'', "''"))
         });
-        self.doubt = self.doubt.take().or(doubt);
+        let has_versions =
+            self.candidates.iter().any(|candidate| candidate.has_last_zero && candidate.scales.len() > 1);
+        let versions = "its numbers may be versions, such as 1.1 and 1.10; if they are amounts, create the table with a decimal column";
+        self.doubt = self.doubt.take().or(doubt).or(has_versions.then(|| versions.to_owned()));
     }
 
     /// The integer type that keeps a column of numbers such as `1001.0`, which programs write for ids that they hold as floats.
-    /// Numbers such as `10.00` are amounts, unless the column's name says that they are ids.
-    pub fn whole_type(&self, name: &str) -> Option<CqlType> {
-        let is_id = name.split('_').any(|word| word.eq_ignore_ascii_case("id"));
-        if !is_id && self.candidates.iter().any(|candidate| candidate.has_last_zero) {
+    /// Such numbers are amounts, unless the column's header says that they are ids.
+    pub fn whole_type(&self, header: &str) -> Option<CqlType> {
+        if !names_ids(header) {
             return None;
         }
         let whole = self.candidates.iter().find(|candidate| candidate.has_zero_fraction)?;
@@ -154,6 +157,17 @@ impl Profile {
             self.candidates.iter().find(|candidate| self.is_declared || candidate.is_convincing(self.has_types));
         chosen.map_or((CqlType::Text, None), |chosen| (chosen.style.cql_type.clone(), chosen.style.null_words.first()))
     }
+}
+
+/// Whether a header such as `order_no` or `CustomerID` has a word for an identifier.
+fn names_ids(header: &str) -> bool {
+    let is_id = |word: &str| {
+        ID_WORDS.iter().any(|known| word.eq_ignore_ascii_case(known))
+            || ["ID", "Id"]
+                .iter()
+                .any(|id| word.strip_suffix(id).is_some_and(|rest| rest.ends_with(char::is_lowercase)))
+    };
+    header.split(|c: char| !c.is_alphanumeric()).any(is_id)
 }
 
 /// Whether digits are written as a program writes a number. Codes have a plus or leading zeros.
@@ -228,6 +242,8 @@ impl Candidate {
         let (digits, exponent) = plain.split_once(['e', 'E']).unwrap_or((&plain, ""));
         let (whole, fraction) =
             digits.split_once('.').map_or((digits, None), |(whole, fraction)| (whole, Some(fraction)));
+        // A plus begins an amount such as `+5.00`, but also a phone number such as `+49.301234567`.
+        let whole = whole.strip_prefix('+').filter(|_| fraction.is_some_and(|cents| cents.len() == 2)).unwrap_or(whole);
         // `1E5` is a code as often as it is a number, and `1.` is a rank.
         let is_code =
             !exponent.is_empty() && fraction.is_none() && !exponent.starts_with(['+', '-']) || fraction == Some("");

@@ -169,7 +169,10 @@ impl Proposal {
             };
             proposal.remarks.extend(doubt.map(|doubt| format!("{name} is text, to lose nothing: {doubt}.")));
             key_types.push(
-                profiles[index].whole_type(&name).filter(|_| cql_type.is_numeric()).unwrap_or_else(|| cql_type.clone()),
+                profiles[index]
+                    .whole_type(&names[index])
+                    .filter(|_| cql_type.is_numeric())
+                    .unwrap_or_else(|| cql_type.clone()),
             );
             proposal.table.fields.push(field(name, cql_type));
         }

@@ -10,7 +10,7 @@ use crate::values::is_null_word;
 /// The most such rows that a file has.
 const ROWS_MAX: usize = 3;
 /// Words that people write for a missing number. They name no unit.
-const MISSING_WORDS: [&str; 6] = ["unknown", "missing", "undefined", "pending", "tbd", "?"];
+const MISSING_WORDS: [&str; 6] = ["unknown", "missing", "undefined", "pending", "tba", "tbd"];
 
 fn text_of(record: &Record, index: usize) -> Option<&str> {
     let cell = record.cells.get(index).filter(|cell| cell.kind == CellKind::Text)?;
@@ -28,6 +28,13 @@ fn is_typed(rows: &[&Record], index: usize, source: &dyn Source, options: &Optio
 /// Whether a text is a code such as `A1` or `10a`. The digits in `m2` and in `[1/s]` belong to units.
 fn is_code(text: &str) -> bool {
     !text.starts_with(['(', '[']) && text.replace("m2", "").replace("m3", "").contains(|c: char| c.is_ascii_digit())
+}
+
+/// Whether a text stands for a missing number: a word, dashes, question marks, or an error of a spreadsheet such as `#REF!`.
+fn is_missing(text: &str) -> bool {
+    MISSING_WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
+        || text.chars().all(|c| matches!(c, '-' | '–' | '?'))
+        || text.starts_with('#') && text.ends_with(['!', '?'])
 }
 
 /// Checks the first rows of a file, which `rows` begins with. Fails if they are probably no data, and returns a remark if that is
@@ -57,8 +64,10 @@ pub(super) fn check(rows: &[&Record], source: &dyn Source, options: &Options) ->
         rows[count - 1].line
     );
     // Beside ordinary values, words and dashes can stand for missing numbers. A single column has nothing to compare with.
-    let is_missing = |text: &&str| MISSING_WORDS.iter().any(|word| text.eq_ignore_ascii_case(word));
-    if has_other_values || fields().len() == 1 || misfits.iter().all(is_missing) || misfits.iter().copied().any(is_code)
+    if has_other_values
+        || fields().len() == 1
+        || misfits.iter().copied().all(is_missing)
+        || misfits.iter().copied().any(is_code)
     {
         return Ok(Some(format!("A column is text because {problem}.")));
     }
