@@ -107,6 +107,24 @@ pub enum Flaw {
     /// The key of a decision is used again while its attempt still has a lock.
     #[doc(hidden)]
     DecisionKeyReusedEarly,
+    /// A node aborts an attempt without asking the attempt's deciding partition.
+    #[doc(hidden)]
+    RecoveryIgnoresDecider,
+    /// A coordinator leaves a round open whose ballot is above the limit in its locks.
+    #[doc(hidden)]
+    OpenRoundIgnoresFence,
+    /// A coordinator commits in a later round of the deciding partition than the round that has read it.
+    #[doc(hidden)]
+    CommitInLaterRound,
+    /// A restore ignores a commit that its checkpoints have only as a proposal.
+    #[doc(hidden)]
+    RestoreIgnoresProposedCommit,
+    /// Expired request ids stay while a replica is down.
+    #[doc(hidden)]
+    RequestIdsWaitForWatermark,
+    /// A coordinator that is no voter always commits in a third round trip.
+    #[doc(hidden)]
+    OnlyOwnReplicaAcceptsFirst,
 }
 
 #[cfg(feature = "planted")]

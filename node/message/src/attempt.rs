@@ -43,7 +43,7 @@ pub enum LaterNote {
 
 /// The successor of [`Lock`], whose fields it has.
 #[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LaterLock {
     pub attempt: u128,
     pub token: Token,
@@ -54,6 +54,19 @@ pub struct LaterLock {
     /// The partition key of the decision. It is the attempt's id, unless several attempts use the key one after the other. Their ids
     /// are then above the key, and rise.
     pub decision_key: u128,
+    /// The partition that may have the commit instead of the table of decisions.
+    pub decider: Option<Decider>,
+}
+
+/// The deciding partition of an attempt. It belongs to the table of the attempt's locks, and is not locked itself. One proposal has its
+/// writes and the commit, which is a note beside its Paxos state.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Decider {
+    pub token: Token,
+    pub key: Payload,
+    /// The coordinator proposes the commit with no higher ballot. So a proposal with a higher ballot settles whether it is decided.
+    pub ballot_max: Stamp,
 }
 
 /// The claim of one attempt at a transaction. All its partitions have the same lock.
@@ -105,7 +118,7 @@ crate::transaction::stored_since!(SINCE: Note, StoredResult);
 
 impl From<Lock> for LaterLock {
     fn from(Lock { attempt, token, began, deadline }: Lock) -> Self {
-        LaterLock { attempt, token, began, deadline, is_read_lock: false, decision_key: attempt }
+        LaterLock { attempt, token, began, deadline, is_read_lock: false, decision_key: attempt, decider: None }
     }
 }
 
@@ -139,7 +152,7 @@ impl LaterNote {
     /// The form in which it is stored. The version of the record tells which type it has.
     pub fn encode(self) -> Result<Vec<u8>, FormatError> {
         let needs_successor = match &self {
-            LaterNote::Locked(lock) => lock.is_read_lock || lock.decision_key != lock.attempt,
+            LaterNote::Locked(lock) => lock.is_read_lock || lock.decision_key != lock.attempt || lock.decider.is_some(),
             LaterNote::Decided { attempt, .. } => attempt.is_some(),
         };
         if needs_successor { record::encode(LATER_NOTES_SINCE, &self) } else { Note::from(self).encode() }

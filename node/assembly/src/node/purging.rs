@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use starling_catalog::schema::Table;
-use starling_planted::{Bug, is_planted};
+use starling_planted::{Bug, Flaw, is_planted};
 use starling_ring::Token;
 use starling_storage::model::{Position, TableId};
 use starling_storage::store::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Refusal, StoreError};
@@ -17,6 +17,8 @@ use crate::shared::cluster_state::ClusterState;
 /// their Merkle trees are hashed again once per step instead of at every purge.
 const STEP_MIN_S: i64 = 1;
 const STEP_MAX_S: i64 = 86_400;
+/// The step of the horizon of request ids while it is ahead of the repair watermark, in seconds.
+const REQUEST_STEP_S: i64 = 60;
 
 impl Node {
     /// The repair watermark of a table, in seconds since 1970; 0 while it is not known. The table's replicas have
@@ -85,9 +87,17 @@ impl Node {
         let watermark_s = if cluster_state.is_none_or(|cluster_state| is_moving(&cluster_state)) {
             i64::MIN
         } else {
-            self.context.watermark.of_table_s(id)
+            self.context.watermark.of_table_s(id).max(self.request_ids_end_s(table).unwrap_or(i64::MIN))
         };
         command(table, partitions_max, now_s, watermark_s)
+    }
+
+    /// The time before which the expired rows of a table of request ids may be purged, even while a replica is down. Such a row
+    /// shadows nothing that is still needed, and a copy that comes back is expired too. One wrong clock cannot advance this time.
+    fn request_ids_end_s(&self, table: &Table) -> Option<i64> {
+        let is_purged_by_time = table.has_request_ids() && !Flaw::RequestIdsWaitForWatermark.is_planted();
+        let confirmed_s = is_purged_by_time.then(|| self.context.clock.majority_now_us())?? / 1_000_000;
+        Some((confirmed_s - self.context.watermark.margin_s).div_euclid(REQUEST_STEP_S) * REQUEST_STEP_S)
     }
 
     /// Purges the next partitions of a table, those after `resume`, whether or not they have anything to purge.

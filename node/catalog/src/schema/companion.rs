@@ -46,6 +46,12 @@ impl Table {
         self.role() == TableRole::Companion
     }
 
+    /// Whether this is the companion that has the outcomes of requests.
+    #[doc(hidden)]
+    pub fn has_request_ids(&self) -> bool {
+        self.is_companion() && self.name.rsplit('/').next() == Some(Companion::Requests.name())
+    }
+
     /// This table and its companions.
     pub fn with_companions(&self) -> impl Iterator<Item = TableRef> + use<'_> {
         std::iter::once(self.table).chain(Companion::ALL.into_iter().filter_map(|kind| self.companion(kind)))

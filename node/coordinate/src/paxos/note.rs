@@ -4,7 +4,7 @@
 //! A lock does not expire. An empty value means "unlocked". That value and decisions expire, but count until they are purged.
 
 use bytes::Bytes;
-use starling_message::attempt::{LaterLock, LaterNote, Lock, Note};
+use starling_message::attempt::{Commit, Decider, LaterLock, LaterNote, Lock, Note};
 use starling_message::{Ballot, Payload, ReplicaFailure};
 use starling_model::model::{Cell, CellContent, ColumnId, Expiry, Mutation, Partition, TableRef};
 use starling_model::stub::is_stub;
@@ -19,6 +19,19 @@ const REPORTED: u8 = 0xFE;
 #[doc(hidden)]
 pub fn slot_of_decision(table: TableRef, lock: &LaterLock) -> Slot {
     Slot { table, token: lock.token, key: Bytes::copy_from_slice(&lock.decision_key.to_be_bytes()) }
+}
+
+/// Where an attempt's commit is stored at its deciding partition. `table` is the Paxos companion of the attempt's table. The slot sorts
+/// after that partition's Paxos state, so a new replica that has streamed the mark "decided" also streams the commit.
+#[doc(hidden)]
+pub fn slot_of_commit(table: TableRef, decider: &Decider, attempt: u128) -> Slot {
+    Slot { table, token: decider.token, key: [&decider.key.0[..], &attempt.to_be_bytes()].concat().into() }
+}
+
+/// The commit in a stored partition of the companion.
+#[doc(hidden)]
+pub fn commit_of(partition: &Partition) -> Result<Option<Commit>, ReplicaFailure> {
+    Ok(if let Some(LaterNote::Decided { commit, .. }) = of_partition(partition)? { commit } else { None })
 }
 
 /// The mutation that replaces the note. `expires_at_s` is a wall-clock time in seconds since 1970, and does not apply to a lock.

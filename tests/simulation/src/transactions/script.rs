@@ -80,12 +80,18 @@ pub struct Script {
 impl Script {
     /// Starts the cluster and creates the scenario's tables.
     pub fn new(layout: Layout) -> Self {
-        Script::with_ledger(layout, None)
+        Script::with_ledger(layout, 1, None)
+    }
+
+    /// Like [`Script::new`], with the layout's replicas in each datacenter. The nodes go to the datacenters in turn.
+    #[doc(hidden)]
+    pub fn in_datacenters(layout: Layout, datacenters: usize) -> Self {
+        Script::with_ledger(layout, datacenters, None)
     }
 
     /// Like [`Script::new`], for a cluster that counts its costs.
     pub fn metered(layout: Layout) -> Self {
-        Script::with_ledger(layout, Some(Arc::default()))
+        Script::with_ledger(layout, 1, Some(Arc::default()))
     }
 
     /// The costs of a metered cluster since the last call.
@@ -93,7 +99,7 @@ impl Script {
         self.world.ledger.as_ref().expect("the cluster is metered").take()
     }
 
-    fn with_ledger(layout: Layout, ledger: Option<Arc<Ledger>>) -> Self {
+    fn with_ledger(layout: Layout, datacenters: usize, ledger: Option<Arc<Ledger>>) -> Self {
         let mut random = Random::new(layout.seed);
         let gc_grace_s = if layout.purges { SHORT_GC_GRACE_S } else { DEFAULT_GC_GRACE_S };
         let quiet = Profile::quiet(gc_grace_s);
@@ -101,7 +107,7 @@ impl Script {
         let profile = Profile { is_all_periodic: layout.is_periodic, timeout_ms, ..quiet };
         let shape = Shape {
             nodes: layout.nodes,
-            datacenters: 1,
+            datacenters,
             replicas: layout.replicas,
             may_lose_disk: false,
             has_hints: layout.has_hints,
@@ -303,6 +309,14 @@ impl Script {
     /// Asks a node for a snapshot, and does not wait for it.
     pub fn take_snapshot(&mut self, node: usize) {
         self.world.request_snapshot(Some(node));
+    }
+
+    /// The partitions that a restore of the first snapshot writes to a table of `sim`, if only these nodes have checkpoints.
+    #[doc(hidden)]
+    pub fn restored(&self, table: &str, nodes: &[usize]) -> Option<Vec<starling_storage::model::Partition>> {
+        let open = |node: &usize| crate::oracle::snapshots::open(&self.world.machines[*node], &snapshots::name_of(0));
+        let checkpoints = nodes.iter().map(open).collect::<Option<Vec<_>>>()?;
+        snapshots::restored_parts(&checkpoints, self.world.newest_metadata()?.schema.table("sim", table)?)
     }
 
     /// Stops all nodes, and replaces their disks by their checkpoints of the first snapshot. The oracles know nothing of that, so

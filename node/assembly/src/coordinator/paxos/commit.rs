@@ -47,8 +47,10 @@ impl Proposer {
             .collect();
         let is_shared = !proposal.mutations.is_empty() && !round.transaction.riders.is_empty();
         let request = round.request(PartitionStep::Commit { ballot: *ballot, proposal });
-        let needs_quorum =
-            matches!(round.transaction.purpose.action(), Some(Action::Lock { .. } | Action::Decide { .. }));
+        let needs_quorum = matches!(
+            round.transaction.purpose.action(),
+            Some(Action::Lock { .. } | Action::Decide { .. } | Action::Commit { .. })
+        );
         let is_alone = deciding.is_some() && others.iter().all(|host| *host == self.context.local);
         let mutation = match outcome {
             Some(_) if needs_quorum => {

@@ -14,7 +14,6 @@ use starling_storage::model::{Mutation, Partition, ReadResult};
 
 use super::ballots::STAMP_STEP;
 use super::evaluation::{Basis, Decision};
-use super::purpose::Purpose;
 use super::riders::{Line, Verdict};
 use super::round::{Round, Setting};
 use super::shared_read::part_for;
@@ -146,7 +145,8 @@ impl Proposer {
         sequence: &mut Sequence<'_>,
     ) -> Result<(), CqlError> {
         // The mutations of a committed transaction are final, and must not be refused.
-        let (is_final, table) = (matches!(request.purpose.action(), Some(Action::Unlock { .. })), &request.table);
+        let (action, table) = (request.purpose.action(), &request.table);
+        let is_final = matches!(action, Some(Action::Unlock { .. } | Action::Commit { .. }));
         let (before, max) = (sequence.mutations.len(), mutation_bytes_max(&self.context, table));
         for mutation in &mut mutations {
             if !is_final {
@@ -160,7 +160,7 @@ impl Proposer {
             sequence.size_bytes += encoded.len();
             sequence.mutations.push(Payload(encoded));
         }
-        let changes_lock = is_final || request.purpose.is_lock();
+        let changes_lock = matches!(action, Some(Action::Lock { .. } | Action::Unlock { .. }));
         sequence.is_write |= mutations.len() > usize::from(changes_lock && !Flaw::LockChangesVersion.is_planted());
         for mutation in mutations.into_iter().filter(|mutation| setting.is_shared && mutation.table == table.table) {
             match &mut sequence.written {
@@ -220,7 +220,7 @@ impl Proposer {
         turn: &mut WorkBatch,
     ) {
         let Sequence { findings, is_clean, mutations, is_write, .. } = sequence;
-        if mutations.is_empty() && is_clean && !matches!(round.transaction.purpose, Purpose::Finish) {
+        if mutations.is_empty() && is_clean && !round.transaction.purpose.always_proposes() {
             self.release(&round, true, turn);
             return self.end(round.transaction, Ok(own.0), turn);
         }

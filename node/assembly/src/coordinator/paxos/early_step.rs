@@ -9,7 +9,7 @@ use starling_planted::Flaw;
 
 use super::purpose::Purpose;
 use super::round::Round;
-use super::step::{AfterStep, Ends};
+use super::step::{AfterStep, StepResult};
 use super::{Proposer, Transaction};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 
@@ -22,7 +22,7 @@ enum State {
     /// The step has its promises.
     Prepared(Box<Round>, Findings),
     /// The step has failed before it was continued.
-    Failed(Box<Ends>),
+    Failed(Box<StepResult>),
     /// The step has this continuation, and at least until this monotonic time, in milliseconds.
     Continued(AfterStep, u64),
     Cancelled,
@@ -33,14 +33,14 @@ impl EarlyStep {
     pub fn new(step: impl FnOnce(AfterStep) -> Box<Transaction>) -> (EarlyStep, Box<Transaction>) {
         let early = EarlyStep(Arc::new(Mutex::new(State::Preparing)));
         let handle = early.clone();
-        let mut transaction = step(Box::new(move |this, ends, turn| {
+        let mut transaction = step(Box::new(move |this, ended, turn| {
             let mut state = handle.0.lock();
             match std::mem::replace(&mut *state, State::Cancelled) {
                 State::Continued(then, _) => {
                     drop(state);
-                    then(this, ends, turn);
+                    then(this, ended, turn);
                 }
-                State::Preparing => *state = State::Failed(Box::new(ends)),
+                State::Preparing => *state = State::Failed(Box::new(ended)),
                 _ => {}
             }
         }));
@@ -54,10 +54,10 @@ impl EarlyStep {
     pub fn go_on(self, proposer: &Proposer, then: AfterStep, deadline_ms: u64, turn: &mut WorkBatch) {
         let mut state = self.0.lock();
         if let State::Failed(_) = *state
-            && let State::Failed(ends) = std::mem::replace(&mut *state, State::Cancelled)
+            && let State::Failed(ended) = std::mem::replace(&mut *state, State::Cancelled)
         {
             drop(state);
-            return then(proposer, *ends, turn);
+            return then(proposer, *ended, turn);
         }
         let before = std::mem::replace(&mut *state, State::Continued(then, deadline_ms));
         drop(state);
@@ -92,9 +92,7 @@ impl Proposer {
             }
             _ => {
                 drop(state);
-                self.release(&round, findings.is_clean(), turn);
-                let timeout = round.transaction.timeout();
-                self.fail(round.transaction, timeout, turn);
+                self.cancel_round(round, &findings, turn);
             }
         }
     }

@@ -30,6 +30,9 @@ const HOLD_GROWTH_US: u64 = 500_000;
 /// A gate refuses nobody before it has measured so many holds.
 const HOLDS_AVERAGED: u64 = 4;
 
+/// A refusal is sent after so many milliseconds. Otherwise clients that retry at once would take the CPU from the gate's holder.
+const REFUSAL_PAUSE_MS: u64 = 250;
+
 /// A partition.
 pub(super) type Place = (TableId, Token, Bytes);
 
@@ -228,7 +231,9 @@ impl Proposer {
              `starling admin contention` names the partition",
             transaction.table.keyspace, transaction.table.name
         );
-        self.fail(transaction, CqlError::Overloaded(message), turn);
+        let pause_ms = REFUSAL_PAUSE_MS.min(transaction.deadline_ms.saturating_sub(self.dispatcher.now_ms()) / 4);
+        self.dispatcher
+            .pause(pause_ms, turn, |this, turn| this.proposer.fail(transaction, CqlError::Overloaded(message), turn));
     }
 
     /// Fails the waiters whose time is up. To be called every 50 to 200 ms.

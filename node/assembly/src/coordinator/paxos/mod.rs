@@ -2,13 +2,14 @@
 //! [`append`]s to change streams. docs/TRANSACTIONS.md describes the protocol.
 //!
 //! A [`Transaction`] waits in its partition's [`queue`], and gets the table its [`companions`] if it has none. It then runs
-//! [`round`]s until one brings its [`purpose`] to an outcome, which is [`commit`]ted. The first round is usually a
+//! [`round`]s until one brings its [`purpose`] to an outcome, which is [`accept`]ed and [`commit`]ted. The first round is usually a
 //! [`short_round`]. The requests that wait meanwhile are the [`riders`] of the next round, whose [`decision`] has the
 //! [`evaluation`] of each. The [`sweep`] finishes the proposals that their proposers have left behind.
 //!
 //! A transaction over several partitions makes [`attempt`]s, which consist of [`step`]s. Each step is such a request. On a transactional
-//! table, requests pass a [`gate`], and wait for [`locks`].
+//! table, requests pass a [`gate`], and wait for [`locks`]. A lock whose coordinator is gone needs [`recovery`].
 
+mod accept;
 mod append;
 mod attempt;
 mod ballots;
@@ -20,9 +21,11 @@ mod evaluation;
 mod gate;
 mod locks;
 mod migration;
+mod open_round;
 mod proposing;
 mod purpose;
 mod queue;
+mod recovery;
 mod riders;
 mod round;
 mod shared_read;
@@ -173,7 +176,7 @@ pub(crate) struct Proposer {
     epoch_log: Arc<EpochLog>,
     queues: Queues,
     gates: gate::Gates,
-    recoveries: locks::Recoveries,
+    recoveries: recovery::Recoveries,
     decision_keys: attempt::DecisionKeys,
     /// The partitions where this node has lately met a lock.
     met_locks: Contention,

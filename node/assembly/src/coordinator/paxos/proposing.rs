@@ -15,7 +15,7 @@ use crate::coordinator::write::preparation::{Origin, Prepared, Ready};
 impl Round {
     /// The origin of this round's own proposal.
     pub fn origin(&self) -> Origin {
-        if matches!(self.transaction.purpose.action(), Some(Action::Unlock { .. }))
+        if matches!(self.transaction.purpose.action(), Some(Action::Unlock { .. } | Action::Commit { .. }))
             && !Flaw::ApplyChecksViewKeys.is_planted()
         {
             return Origin::UnfinishedProposal;

@@ -9,7 +9,7 @@ use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_message::attempt::LaterLock;
 use starling_planted::Flaw;
 use starling_query::plan::ConditionalWrite;
-use starling_storage::model::{Partition, ReadCommand, ReadTarget};
+use starling_storage::model::{Partition, ReadCommand, ReadTarget, TableRef};
 
 use super::append::PendingAppend;
 use super::step::{Action, Step};
@@ -60,6 +60,15 @@ impl Purpose {
         matches!(self.action(), Some(Action::Lock { .. }))
     }
 
+    pub fn is_fence(&self) -> bool {
+        matches!(self.action(), Some(Action::Fence { .. }))
+    }
+
+    /// Whether its round has to end all earlier rounds with a proposal, even if it finds the partition clean.
+    pub fn always_proposes(&self) -> bool {
+        matches!(self, Purpose::Finish) || matches!(self.action(), Some(Action::Commit { .. } | Action::Fence { .. }))
+    }
+
     /// Whether a round cannot go on while the partition has this lock.
     pub fn waits_for(&self, held: &LaterLock) -> bool {
         if held.is_read_lock && (self.is_read() || self.is_client_write() && Flaw::WriteIgnoresReadLock.is_planted()) {
@@ -67,7 +76,7 @@ impl Purpose {
         }
         match self.action() {
             Some(Action::Lock { lock, .. }) => lock.attempt != held.attempt,
-            Some(Action::Unlock { .. }) => false,
+            Some(Action::Unlock { .. } | Action::Commit { .. } | Action::Fence { .. }) => false,
             _ => !matches!(self, Purpose::Finish),
         }
     }
@@ -130,6 +139,12 @@ impl Transaction {
         };
         match &self.purpose {
             Purpose::Write { write, .. } => Some(with_grace(write.read_command(read_s()))),
+            // A fence reads the Paxos companion, with its expired cells.
+            Purpose::Step(step) if self.purpose.is_fence() => {
+                let of_incarnation =
+                    |command: ReadCommand| ReadCommand { table: TableRef { id: command.table.id, ..table }, ..command };
+                step.read_command(0).map(of_incarnation)
+            }
             Purpose::Step(step) => step.read_command(read_s()).map(with_grace),
             Purpose::Count(increments) => {
                 let target = ReadTarget::Partition { token: self.token, key: self.key.clone() };

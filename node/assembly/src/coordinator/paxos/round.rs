@@ -1,15 +1,14 @@
-//! One round of Paxos: prepare and read, finish what the last round has left, and propose.
+//! One round of Paxos: prepare and read, and finish what the last round has left.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use starling_coordinate::paxos::acceptor::Seen;
-use starling_coordinate::paxos::outcome::Outcome;
 use starling_coordinate::paxos::{Findings, Previous};
 use starling_coordinate::{Gather, Replica, Voters};
 use starling_cql_lite::protocol::error::CqlError;
 use starling_message::{
-    Ballot, Fence, PartitionAnswer, PartitionRequest, PartitionStep, Payload, Prepare, Proposal, ReplicaRequest,
+    Ballot, Fence, PartitionAnswer, PartitionRequest, PartitionStep, Payload, Prepare, ReplicaRequest,
 };
 use starling_planted::{Bug, is_planted};
 use starling_ring::requirement::Scope;
@@ -18,12 +17,8 @@ use starling_storage::model::ReadCommand;
 
 use super::purpose::Purpose;
 use super::{Proposer, Transaction, dropped};
-use crate::coordinator::Coordinator;
-use crate::coordinator::dispatcher::step::order;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::write::legs::{requirements, written_replicas};
-use crate::coordinator::write::preparation::Ready;
-use crate::replica::partition::Deferred;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::traces::TraceKey;
 
@@ -45,6 +40,8 @@ pub(super) struct Round {
     pub deferred: Option<Seen>,
     /// The voters that were not asked to prepare.
     pub unasked: Vec<HostId>,
+    /// The voter that accepts before the others, if there is one.
+    pub first_acceptor: Option<Replica>,
 }
 
 /// The cluster state, voters and ballot that a round keeps from start to end.
@@ -113,7 +110,7 @@ impl Proposer {
             request_ids: transaction.request_ids(),
         };
         let is_first = !std::mem::replace(&mut transaction.has_prepared, true);
-        let round = Box::new(Round { transaction, setting, deferred: None, unasked: Vec::new() });
+        let round = Box::new(Round { transaction, setting, deferred: None, unasked: Vec::new(), first_acceptor: None });
         let gather = Gather::quorum(&round.setting.voters, &[], round.until_ms(self.dispatcher.now_ms()))
             .yielding(self.context.clock.reachable());
         let (fence, request) = (round.setting.fence, round.request(PartitionStep::Prepare(prepare)));
@@ -195,6 +192,7 @@ impl Proposer {
         if !gather.is_met() {
             return self.retry(round.transaction, &gather, turn);
         }
+        round.first_acceptor = self.first_acceptor(&round.setting, &gather);
         let promise = |(host, answer)| match answer {
             Some(PartitionAnswer::Promise(promise)) => Some((host, promise)),
             _ => None,
@@ -242,12 +240,13 @@ impl Proposer {
     /// Brings the data that the round has read to a quorum, before anything depends on it. A plain write may have reached only
     /// one replica, and a later round with other replicas would miss it.
     pub(super) fn repair_and_decide(&self, round: Box<Round>, findings: Findings, turn: &mut WorkBatch) {
-        // A counter update depends only on the shard that Paxos writes.
+        // A counter update and a fence depend only on what Paxos writes.
         let repairs = (round.transaction.table.options.repairs_reads() || round.transaction.table.is_transactional())
             && !matches!(round.transaction.purpose, Purpose::Count(_))
+            && !round.transaction.purpose.is_fence()
             && !is_planted(Bug::SerialReadWithoutRepair);
         let repair = round.setting.command.as_ref().filter(|_| repairs).and_then(|command| findings.repair(command));
-        let Some((mutation, complete)) = repair else { return self.decide(round, &findings, turn) };
+        let Some((mutation, complete)) = repair else { return self.decide_or_leave_open(round, findings, turn) };
         self.context.metrics.read_repairs.fetch_add(1, Ordering::Relaxed);
         let gather = Gather::quorum(&round.setting.voters, &complete, round.until_ms(self.dispatcher.now_ms()));
         self.dispatcher.repair_step(
@@ -257,74 +256,10 @@ impl Proposer {
             round.trace(),
             turn,
             move |this, gather, turn| match gather.is_met() {
-                true => this.proposer.decide(round, &findings, turn),
+                true => this.proposer.decide_or_leave_open(round, findings, turn),
                 false => this.proposer.retry(round.transaction, &gather, turn),
             },
         );
-    }
-
-    /// Has a proposal accepted and committed. `outcome` is what it means for the client; `None` if it is an earlier round's.
-    pub(super) fn propose(
-        &self,
-        round: Box<Round>,
-        proposal: Ready<Proposal>,
-        outcome: Option<Outcome>,
-        turn: &mut WorkBatch,
-    ) {
-        let Setting { voters, is_moving, ballot, fence, .. } = &round.setting;
-        let (until_ms, required) = (round.until_ms(self.dispatcher.now_ms()), voters.requirement.required());
-        let own = voters.alive().find(|replica| replica.host == self.context.local);
-        let Some(own) = own.filter(|_| required == 2 && !is_moving) else {
-            let decides = required == 1 && voters.replicas.len() == 1 && !is_moving;
-            debug_assert!(decides || round.deferred.is_none(), "a deferred promise is confirmed before others accept");
-            let gather = Gather::quorum(voters, &[], until_ms);
-            return self.ask_to_accept(round, proposal, outcome, (gather, decides), turn);
-        };
-        // Once this node has accepted, each other voter completes a quorum, and can commit without a third round trip.
-        let request =
-            round.request(PartitionStep::Accept { ballot: *ballot, proposal: proposal.clone(), decides: false });
-        let (gather, order) = (Gather::all(vec![*own], until_ms), order(own.host, *fence, request));
-        let (deferred, trace) = (round.deferred.map(Deferred::Confirm), round.trace());
-        self.dispatcher.step_here(gather, order, deferred, trace, turn, move |this, gather, turn| {
-            let mut round = round;
-            if gather.rejected.is_some() {
-                let ballot = round.setting.ballot;
-                let forget = |request: &mut Transaction| request.proposed.retain(|(origin, _)| *origin != ballot);
-                forget(&mut round.transaction);
-                round.transaction.riders.iter_mut().for_each(|rider| forget(rider));
-                return this.proposer.retry(round.transaction, &gather, turn);
-            }
-            // If this node cannot accept, as when its disk is full, the other voters may still be a quorum. That is
-            // not safe after a deferred promise: nothing would keep this node from promising a lower ballot.
-            if round.deferred.take().is_some() && !gather.is_met() && !is_planted(Bug::ProposeWithoutOwnPromise) {
-                return this.proposer.retry(round.transaction, &gather, turn);
-            }
-            let done = if gather.is_met() { vec![this.context.local] } else { Vec::new() };
-            let next = Gather::quorum(&round.setting.voters, &done, round.until_ms(this.dispatcher.now_ms()));
-            this.proposer.ask_to_accept(round, proposal, outcome, (next, gather.is_met()), turn);
-        });
-    }
-
-    fn ask_to_accept(
-        &self,
-        round: Box<Round>,
-        proposal: Ready<Proposal>,
-        outcome: Option<Outcome>,
-        (gather, decides): (Gather, bool),
-        turn: &mut WorkBatch,
-    ) {
-        let request =
-            round.request(PartitionStep::Accept { ballot: round.setting.ballot, proposal: proposal.clone(), decides });
-        let (fence, trace, deferred) = (round.setting.fence, round.trace(), round.deferred.map(Deferred::Confirm));
-        let then = move |this: &Coordinator, gather: Gather, turn: &mut WorkBatch| match gather.is_met() {
-            true => this.proposer.commit(round, proposal.into_inner(), outcome, decides.then_some(&gather), turn),
-            false => this.proposer.retry(round.transaction, &gather, turn),
-        };
-        if deferred.is_none() {
-            return self.dispatcher.step(gather, fence, &request, trace, turn, then);
-        }
-        // This node is the only voter.
-        self.dispatcher.step_here(gather, order(self.context.local, fence, request), deferred, trace, turn, then);
     }
 
     /// Ends a round without a proposal, so that other coordinators need not wait for it.

@@ -18,6 +18,7 @@ use starling_storage::model::{Mutation, ReadCommand, ReadResult, TableRef};
 use super::attempt::result::stored_result;
 use super::early_step::EarlyStep;
 use super::evaluation::{Basis, Decision};
+use super::open_round::OpenRound;
 use super::purpose::Purpose;
 use super::round::Setting;
 use super::{Proposer, Transaction};
@@ -35,6 +36,10 @@ pub(super) enum Action {
     Lock { lock: LaterLock, command: Option<ReadCommand>, request_id: Option<u128> },
     /// Stores a commit or an abort, unless the attempt is decided.
     Decide { lock: LaterLock, commit: Option<Commit> },
+    /// Writes the mutations and the commit at a deciding partition. Only the round with this ballot may propose them.
+    Commit { ballot: Ballot, mutations: Vec<Mutation> },
+    /// Ends the open round of an attempt at its deciding partition, and reads the slot of its commit. The ballot has to exceed `ballot_max`.
+    Fence { commit: Slot, ballot_max: Ballot },
     /// Writes the mutations and unlocks, if the attempt still holds the lock. The ballot has to exceed `stamp`.
     Unlock { attempt: u128, stamp: Stamp, mutations: Vec<Mutation>, is_recovery: bool },
     /// A whole transaction on this partition. `now_s` is the client's time for TTLs, if it has sent one.
@@ -60,9 +65,32 @@ pub(super) struct Seen {
     pub is_blocked: bool,
     /// Whether a step that locks has ended because it has got the gate.
     pub has_gate: bool,
+    /// Whether a step that commits has done so. Otherwise the commit can never be decided.
+    pub has_committed: bool,
+    /// The round of a step that has not locked yet.
+    pub open: Option<OpenRound>,
 }
 
 impl Seen {
+    /// The state that a round has found.
+    pub fn of(
+        step: &Step,
+        table: TableRef,
+        (setting, findings): (&Setting, &Findings),
+        data: Option<ReadResult>,
+    ) -> Result<Seen, CqlError> {
+        Ok(Seen {
+            ballot: setting.ballot,
+            last_write: findings.last_write(),
+            note: note_of(findings)?,
+            data,
+            stored: step.request_id().and_then(|id| findings.outcome(id)).cloned(),
+            covers_level: setting.covers_level,
+            is_blocked: false,
+            ..Seen::blocked(table, None)
+        })
+    }
+
     /// The decision about an attempt, after a step on that decision.
     pub fn decision_for(&self, lock: &LaterLock) -> Decided<'_> {
         self.note.as_ref().map_or(Decided::NotYet, |note| note.decision_for(lock))
@@ -70,7 +98,7 @@ impl Seen {
 
     /// Whether the step has found a lock of this attempt.
     pub fn is_locked_by(&self, attempt: u128) -> bool {
-        matches!(self.note, Some(LaterNote::Locked(lock)) if lock.attempt == attempt)
+        matches!(&self.note, Some(LaterNote::Locked(lock)) if lock.attempt == attempt)
     }
 
     /// The result of a step that has ended at this lock, or at the gate.
@@ -86,14 +114,15 @@ impl Seen {
             effects: None,
             is_blocked: true,
             has_gate: false,
+            has_committed: false,
+            open: None,
         }
     }
 }
 
-/// How a step has ended.
-pub(super) type Ends = Result<Seen, CqlError>;
+pub(super) type StepResult = Result<Seen, CqlError>;
 
-pub(super) type AfterStep = Box<dyn FnOnce(&Proposer, Ends, &mut WorkBatch) + Send>;
+pub(super) type AfterStep = Box<dyn FnOnce(&Proposer, StepResult, &mut WorkBatch) + Send>;
 
 pub(super) struct Step {
     pub action: Action,
@@ -105,10 +134,12 @@ pub(super) struct Step {
     /// Whether the step waits at a gate while its attempt holds other gates.
     pub has_other_gates: bool,
     pub early: Option<EarlyStep>,
+    /// A step that locks leaves its round [open](OpenRound) if the ballot is at most this.
+    pub open_until: Option<Ballot>,
     pub seen: Option<Seen>,
     /// The effects of each proposal of a whole transaction, by its origin.
     proposed: Vec<(Ballot, Effects)>,
-    then: AfterStep,
+    pub then: AfterStep,
 }
 
 impl Step {
@@ -120,6 +151,7 @@ impl Step {
             is_part_of_write: false,
             has_other_gates: false,
             early: None,
+            open_until: None,
             seen: None,
             proposed: Vec::new(),
             then,
@@ -137,6 +169,7 @@ impl Step {
         let ballot_min = match self.action {
             // The partition's next write must get a later timestamp, whatever this node's clock shows.
             Action::Unlock { stamp, .. } if !Flaw::ApplyBelowStamp.is_planted() => stamp.saturating_add(2),
+            Action::Fence { ballot_max, .. } => ballot_max.saturating_add(1),
             _ => 0,
         };
         let mut transaction = Transaction::new(table, token, key, Purpose::Step(Box::new(self)), deadline_ms);
@@ -156,12 +189,9 @@ impl Step {
         match &self.action {
             Action::Read(command) | Action::Lock { command, .. } => command.clone(),
             Action::Whole { bound, .. } => Reading::new(bound, now_s).next_command(0),
-            Action::Decide { .. } | Action::Unlock { .. } => None,
+            Action::Fence { commit, .. } => Some(commit.read_command()),
+            Action::Decide { .. } | Action::Commit { .. } | Action::Unlock { .. } => None,
         }
-    }
-
-    pub fn fail(self, proposer: &Proposer, error: CqlError, turn: &mut WorkBatch) {
-        self.end(proposer, Err(error), turn);
     }
 
     pub fn end(self, proposer: &Proposer, result: Result<(), CqlError>, turn: &mut WorkBatch) {
@@ -212,23 +242,23 @@ impl Proposer {
         let Basis { setting, findings, stamp, read } = basis;
         let Purpose::Step(step) = &request.purpose else { unreachable!("the caller has matched the purpose") };
         let (command, data) = read.unzip();
-        let mut seen = Seen {
-            table: request.table.table,
-            ballot: setting.ballot,
-            last_write: findings.last_write(),
-            note: note_of(findings)?,
-            data,
-            stored: step.request_id().and_then(|id| findings.outcome(id)).cloned(),
-            covers_level: setting.covers_level,
-            effects: None,
-            is_blocked: false,
-            has_gate: false,
-        };
+        let mut seen = Seen::of(step, request.table.table, (setting, findings), data)?;
         let site = Site { request, setting };
         let only = |mutations: Option<Mutation>| Decision::New(Outcome::Applied(None), mutations.into_iter().collect());
         let decision = match &step.action {
-            Action::Read(_) => only(None),
-            Action::Lock { lock, .. } => only(seen.note.is_none().then(|| site.write_lock(*lock)).transpose()?),
+            Action::Read(_) | Action::Fence { .. } => only(None),
+            Action::Commit { ballot, mutations } => {
+                let is_decided = request.decided_proposal(findings)?.is_some();
+                let proposes = !is_decided && (*ballot == setting.ballot || Flaw::CommitInLaterRound.is_planted());
+                seen.has_committed = is_decided || proposes;
+                match is_decided {
+                    true => Decision::Known(Outcome::Applied(None)),
+                    false => {
+                        Decision::New(Outcome::Applied(None), if proposes { mutations.clone() } else { Vec::new() })
+                    }
+                }
+            }
+            Action::Lock { lock, .. } => only(seen.note.is_none().then(|| site.write_lock(lock.clone())).transpose()?),
             Action::Decide { lock, .. } if seen.decision_for(lock) != Decided::NotYet => only(None),
             Action::Decide { lock, commit } => {
                 only(Some(self.new_decision(&site, lock, commit.as_ref(), &mut seen)?))

@@ -1,7 +1,7 @@
 //! Samples of the messages and records of Paxos, counters and the batch log.
 
 use bytes::Bytes;
-use starling_message::attempt::{Commit, LaterLock, LaterNote, Lock, Note, Part, StoredResult};
+use starling_message::attempt::{Commit, Decider, LaterLock, LaterNote, Lock, Note, Part, StoredResult};
 use starling_message::{
     Accepted, BatchLogRequest, LoggedBatch, PartitionAnswer, PartitionRequest, PartitionStep, PaxosState, Payload,
     Prepare, Promise, Proposal, ReplicaAnswer, ReplicaRequest,
@@ -60,7 +60,8 @@ pub fn answers() -> Vec<ReplicaAnswer> {
 const LOCK: Lock = Lock { attempt: u128::MAX / 3, token: Token(-5), began: BALLOT, deadline: BALLOT + 2_000_000 };
 
 pub fn later_notes() -> [LaterNote; 2] {
-    let lock = LaterLock { is_read_lock: true, decision_key: 77, ..LOCK.into() };
+    let decider = Some(Decider { token: Token(9), key: payload("key"), ballot_max: BALLOT + 50_000 });
+    let lock = LaterLock { is_read_lock: true, decision_key: 77, decider, ..LOCK.into() };
     let commit = Some(Commit { stamp: BALLOT, parts: Vec::new() });
     [LaterNote::Locked(lock), LaterNote::Decided { attempt: Some(78), commit }]
 }

@@ -134,11 +134,20 @@ impl Backup {
             }
         }
         for checkpoint in Vec::from_iter(self.intact().filter(|_| !locks.is_empty()).cloned()) {
-            let locks = locks.clone();
-            match open_and(&self.reader, &checkpoint, &wanted, move |store, _| locks.committed_in(&store)).await {
-                Ok(found) => self.batches.entry(checkpoint.number).or_default().extend(found),
+            let mut more = locks.clone();
+            let read = move |store: Store, _| more.committed_in(&store).map(|found| (found, more));
+            match open_and(&self.reader, &checkpoint, &wanted, read).await {
+                Ok((found, more)) => {
+                    self.batches.entry(checkpoint.number).or_default().extend(found);
+                    locks = more;
+                }
                 Err(failure) => self.skip(checkpoint.number, failure)?,
             }
+        }
+        // These writes are needed whichever checkpoint is skipped later.
+        let proposed = locks.proposed()?;
+        for number in Vec::from_iter(self.intact().map(|checkpoint| checkpoint.number)) {
+            self.batches.entry(number).or_default().extend(proposed.clone());
         }
         Ok(())
     }

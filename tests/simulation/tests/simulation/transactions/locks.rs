@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
+use starling_catalog::schema::Companion;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
 use starling_ring::ConsistencyLevel::Serial;
 use starling_ring::Token;
@@ -16,7 +17,7 @@ use super::{Cast, cluster, cql, dropping, stop_transactions, with_planted_bugs};
 const LARGE_BYTES: usize = 2_000;
 
 /// Runs a statement that must succeed.
-fn run(script: &mut Script, node: usize, text: &str) -> Reply {
+pub(super) fn run(script: &mut Script, node: usize, text: &str) -> Reply {
     let reply = script.ask(node, cql(text));
     assert!(reply.is_success(), "{text:.200}: {reply:?}");
     reply
@@ -45,7 +46,7 @@ fn transfer_with(note_bytes: usize) -> String {
     )
 }
 
-fn only(reply: Reply, column: &str) -> Option<i64> {
+pub(super) fn only(reply: Reply, column: &str) -> Option<i64> {
     let Reply::Rows(rows) = reply else { panic!("{reply:?}") };
     rows.first()?[column].first().copied()
 }
@@ -59,7 +60,7 @@ fn audit(script: &mut Script, node: usize) -> Option<[i64; 2]> {
 }
 
 /// Kills a node at its `point`-th chance to die at a message of Paxos.
-fn killing(node: usize, point: usize) -> impl FnMut(&Envelope) -> Treatment {
+pub(super) fn killing(node: usize, point: usize) -> impl FnMut(&Envelope) -> Treatment {
     let mut points = 0..;
     move |message| {
         let treatments: &[Treatment] = match message.step.is_of_paxos() {
@@ -143,18 +144,22 @@ fn a_committed_transfer_is_finished_wherever_the_next_node_dies() {
 /// With one replica, the decision's node has no lock. So no attempt to finish the transfer renews the decision's Paxos state.
 fn is_whole_after_a_long_outage() -> bool {
     let mut script = Script::new(Layout { replicas: 1, purges: true, ..Layout::of(3) });
-    run(&mut script, 0, "CREATE TABLE sim.a (k int PRIMARY KEY, n bigint, note text) WITH transactional_mode = 'full'");
+    for table in ["a", "b"] {
+        let columns = "k int PRIMARY KEY, n bigint, note text";
+        run(&mut script, 0, &format!("CREATE TABLE sim.{table} ({columns}) WITH transactional_mode = 'full'"));
+    }
     let [near, far] = [0, 1].map(|node| (0..).find(|key| script.replicas(*key, 0) == [node]).unwrap());
     script.intercept(dropping(|message| message.step == Step::Accept && message.size_bytes > LARGE_BYTES));
     let note = "x".repeat(LARGE_BYTES);
-    script.begin(0, cql(&format!("UPDATE sim.a SET n = 1, note = '{note}' WHERE k IN ({near}, {far})")));
+    let update = |table, key| format!("UPDATE sim.{table} SET n = 1, note = '{note}' WHERE k = {key};");
+    script.begin(0, cql(&format!("BEGIN BATCH {} {} APPLY BATCH", update("a", near), update("b", far))));
     script.run_for(200);
     stop_transactions(&mut script);
     script.run_for(120_000);
     script.deliver_all();
     // Nobody uses the rows, so the sweep has to finish the write. A scan is a plain read.
     script.run_for(10_000);
-    matches!(script.ask(0, cql("SELECT n FROM sim.a")), Reply::Rows(rows) if rows.len() == 2)
+    matches!(script.ask(0, cql("SELECT n FROM sim.b")), Reply::Rows(rows) if rows.len() == 1)
 }
 
 fn is_finished_by_the_first_waiter() -> bool {
@@ -240,6 +245,25 @@ fn decisions_do_not_pile_up_in_an_outage() -> bool {
     audit(&mut script, cast.y) == Some([-120, 320]) && second <= 2 * first
 }
 
+/// Request ids count for ten minutes.
+fn request_ids_do_not_pile_up_in_an_outage() -> bool {
+    let mut script = Script::new(Layout { purges: true, ..Layout::of(3) });
+    run(&mut script, 0, "CREATE TABLE sim.a (k int PRIMARY KEY, n bigint) WITH transactional_mode = 'full'");
+    run(&mut script, 0, "INSERT INTO sim.a (k, n) VALUES (0, 0)");
+    script.crash(2);
+    let add = "BEGIN TRANSACTION LET a = (SELECT n FROM sim.a WHERE k = 0); SELECT a.n; UPDATE sim.a SET n += 1 WHERE k = 0; COMMIT TRANSACTION";
+    let ticket = script.begin(0, cql(add).with_id(1));
+    assert_eq!(only(script.reply(ticket), "a.n"), Some(0));
+    script.run_for(590_000);
+    let retry = script.retry(1, ticket);
+    assert_eq!(only(script.reply(retry), "a.n"), Some(0));
+    script.run_for(120_000);
+    let cluster = script.node(0).unwrap().cluster_state().unwrap();
+    let requests = cluster.schema().table("sim", "a").unwrap().companion(Companion::Requests).unwrap();
+    let all = ReadCommand::of_stored(requests, false, ReadTarget::TokenRange { start: Token::MIN, end: Token::MAX });
+    script.store(0).unwrap().read(&all).unwrap().partitions.is_empty()
+}
+
 /// A transfer is applied to `sim.a` only, and then its coordinator commits other transactions.
 fn a_needed_decision_is_not_replaced() -> bool {
     let (mut script, cast) = bank_without_c();
@@ -262,6 +286,7 @@ fn a_needed_decision_is_not_replaced() -> bool {
 
 with_planted_bugs! {
     an_outage_does_not_fill_the_disks_with_decisions: decisions_do_not_pile_up_in_an_outage, DecisionKeysAreNew;
+    an_outage_does_not_fill_the_disks_with_request_ids: request_ids_do_not_pile_up_in_an_outage, RequestIdsWaitForWatermark;
     a_key_is_reused_only_after_its_writes: a_needed_decision_is_not_replaced, DecisionKeyReusedEarly;
     a_decision_outlasts_its_locks: is_whole_after_a_long_outage, DecisionOutlivedByLock;
     a_waiter_does_not_block_the_unlock: is_finished_by_the_first_waiter, WaiterKeepsQueue;
@@ -370,7 +395,7 @@ fn contending_clients_take_turns() {
 
 /// docs/TRANSACTIONS.md has these figures.
 #[test]
-fn the_cost_of_a_transfer() {
+fn the_cost_of_a_transfer_between_tables() {
     let mut script = Script::new(Layout::of(3));
     for table in ["a", "b"] {
         run(
@@ -382,19 +407,24 @@ fn the_cost_of_a_transfer() {
         );
         run(&mut script, 0, &format!("INSERT INTO sim.{table} (k, n) VALUES (0, 100)"));
     }
+    assert_eq!(cost_of(&mut script, &transfer_with(0)), (30, 25));
+}
+
+/// The messages and the synced writes of a statement through the first of three nodes.
+pub(super) fn cost_of(script: &mut Script, statement: &str) -> (u64, u64) {
     script.run_for(2_000);
     let synced = |script: &Script| -> u64 {
         (0..3)
             .map(|node| script.node(node).unwrap().transaction_metrics().partition_commits.load(Ordering::Relaxed))
             .sum()
     };
-    let (messages, before) = (Rc::new(Cell::new(0)), synced(&script));
+    let (messages, before) = (Rc::new(Cell::new(0)), synced(script));
     let counted = messages.clone();
     script.intercept(move |message| {
         counted.set(counted.get() + u64::from(message.step.is_of_transaction()));
         Treatment::Deliver
     });
-    run(&mut script, 0, &transfer_with(0));
+    run(script, 0, statement);
     script.run_for(500);
-    assert_eq!((messages.get(), synced(&script) - before), (30, 25));
+    (messages.get(), synced(script) - before)
 }

@@ -4,6 +4,7 @@
 mod batch_log;
 mod checker;
 mod contention;
+mod deciding_partition;
 mod every_message;
 mod expiry;
 mod future_data;

@@ -8,7 +8,7 @@ use starling_cql_lite::protocol::error::CqlError;
 use starling_message::attempt::LaterLock;
 use starling_planted::Flaw;
 
-use super::state::Attempt;
+use super::state::{Attempt, ClaimState};
 use super::{Results, join};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::step::{Action, AfterStep, Seen};
@@ -25,7 +25,7 @@ pub(super) enum Obstacle {
 impl Attempt {
     /// The step that runs a participant's next command, and locks the participant if it needs that.
     pub(super) fn next_step(&self, at: usize) -> impl FnOnce(AfterStep) -> Box<Transaction> + use<> {
-        let lock = LaterLock { is_read_lock: !self.may_write(at), ..self.lock };
+        let lock = LaterLock { is_read_lock: !self.may_write(at), ..self.lock.clone() };
         let (command, request_id) = (self.reading.next_command(at), self.request_id_at(at));
         let action = match self.needs_lock(at) {
             true => Action::Lock { lock, command, request_id },
@@ -42,11 +42,14 @@ impl Attempt {
 
 impl Proposer {
     /// Runs the remaining commands of an attempt that has all its locks, and then concludes it.
-    pub(super) fn read_rest(&self, attempt: Box<Attempt>, turn: &mut WorkBatch) {
+    pub(super) fn read_rest(&self, mut attempt: Box<Attempt>, turn: &mut WorkBatch) {
         let unfinished = (0..attempt.claims.len()).filter(|at| attempt.reading.next_command(*at).is_some());
         let steps = Vec::from_iter(unfinished.map(|at| (at, attempt.next_step(at))));
         if steps.is_empty() {
             return self.conclude(attempt, turn);
+        }
+        if let Some(open) = attempt.open.take() {
+            return self.lock_decider(attempt, open, turn);
         }
         self.run_pass(attempt, steps, turn, |this, attempt, passed, turn| match passed {
             Ok(()) => this.read_rest(attempt, turn),
@@ -84,8 +87,8 @@ impl Proposer {
     }
 
     fn take_pass(&self, attempt: &mut Attempt, results: Results) -> Result<(), Obstacle> {
-        for (at, ends) in results {
-            let seen = ends.map_err(Obstacle::Failed)?;
+        for (at, ended) in results {
+            let seen = ended.map_err(Obstacle::Failed)?;
             if seen.is_blocked {
                 return Err(Obstacle::Locked(at));
             }
@@ -100,7 +103,10 @@ impl Proposer {
     /// Takes what a step has read of a participant.
     pub(super) fn take_read(&self, attempt: &mut Attempt, at: usize, seen: Seen) -> Result<(), CqlError> {
         if attempt.needs_lock(at) {
-            attempt.ballot = attempt.ballot.max(seen.ballot);
+            match attempt.claims[at].is_some_and(|claim| claim.state == ClaimState::Deciding) {
+                true => attempt.versions.note(at, &seen),
+                false => attempt.ballot = attempt.ballot.max(seen.ballot),
+            }
             attempt.covers_level &= seen.covers_level;
             attempt.stored = attempt.stored.take().or(seen.stored);
         } else {

@@ -12,12 +12,13 @@ use starling_storage::model::{Mutation, TableRef};
 
 use super::checking::Obstacle;
 use super::result::stored_result;
-use super::state::Attempt;
+use super::state::{Attempt, ClaimState};
 use super::{Results, join};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::ballots::STAMP_STEP;
 use crate::coordinator::paxos::early_step::EarlyStep;
-use crate::coordinator::paxos::step::{Action, AfterStep, Seen, Step};
+use crate::coordinator::paxos::open_round::OpenRound;
+use crate::coordinator::paxos::step::{Action, AfterStep, Step};
 use crate::coordinator::paxos::{Proposer, dropped};
 use crate::coordinator::write::legs::{mutation_bytes_max, too_large};
 use crate::coordinator::write::preparation::Origin;
@@ -55,9 +56,16 @@ impl Proposer {
         let (level, cluster) = (attempt.request.level, self.context.cluster_state());
         let origin =
             Origin::Proposal { voters: ConsistencyLevel::Quorum, commit: (!attempt.covers_level).then_some(level) };
-        let prepared = self.commit_of(&attempt).and_then(|(commit, changes)| {
+        let evaluated = self.commit_of(&attempt);
+        let can_propose = |open| evaluated.as_ref().is_ok_and(|(commit, _)| self.can_propose(&attempt, open, commit));
+        let can_propose = attempt.open.as_ref().is_some_and(can_propose);
+        let prepared = evaluated.and_then(|(commit, changes)| {
             Ok((self.dispatcher.prepare_write(&*cluster.ok_or_else(dropped)?, commit, origin)?, changes))
         });
+        // An error counts only if it comes from values that were current together.
+        if let Some(open) = attempt.open.take_if(|_| !can_propose || prepared.is_err()) {
+            return self.lock_decider(attempt, open, turn);
+        }
         let (commit, changes) = match prepared {
             Ok(prepared) => prepared,
             // The error may come from values that were never current together.
@@ -70,6 +78,7 @@ impl Proposer {
         };
         let limits = (attempt.request.deadline_ms, attempt.request.call.trace);
         self.dispatcher.when_ready(commit, limits, turn, move |this, commit, turn| match commit {
+            Ok(commit) if can_propose => this.proposer.commit_at_decider(attempt, commit.into_inner(), changes, turn),
             Ok(commit) => this.proposer.begin_decision(attempt, commit.into_inner(), changes, turn),
             Err(error) => this.proposer.abort(attempt, error, turn),
         });
@@ -80,7 +89,8 @@ impl Proposer {
         let (Attempt { request, reading, .. }, clock) = (attempt, &self.context.clock);
         let (issued, participants) = (clock.issue()?, request.bound.participants());
         let clock_s = clock.stamp_time.issued_s(issued);
-        let mut stamp = issued.max(attempt.ballot.saturating_add(STAMP_STEP)).max(self.above_future_data());
+        let lowest = || issued.max(attempt.ballot.saturating_add(STAMP_STEP)).max(self.above_future_data());
+        let mut stamp = attempt.open.as_ref().map_or_else(lowest, OpenRound::ballot);
         let evaluate = |stamp| request.bound.evaluate(reading, stamp, request.now_s.unwrap_or(clock_s), clock_s);
         let (mut effects, first_stamp) = (evaluate(stamp)?, stamp);
         for (at, mutation) in &effects.mutations {
@@ -126,10 +136,10 @@ impl Proposer {
         let Some(decisions) = self.decisions_of(&attempt.participant(0).table) else {
             return self.abort(attempt, dropped(), turn);
         };
-        let (lock, trace, deadline_ms) = (attempt.lock, attempt.request.call.trace, attempt.request.deadline_ms);
-        let action = Action::Decide { lock, commit: Some(commit) };
+        let (lock, trace, deadline_ms) = (&attempt.lock, attempt.request.call.trace, attempt.request.deadline_ms);
+        let action = Action::Decide { lock: lock.clone(), commit: Some(commit) };
         let (decision, step) =
-            EarlyStep::new(|then| Step::new(action, trace, then).at_decision(decisions, &lock, deadline_ms));
+            EarlyStep::new(|then| Step::new(action, trace, then).at_decision(decisions, lock, deadline_ms));
         self.enqueue(step, turn);
         if !attempt.needs_check() {
             return self.propose_commit(attempt, decision, changes, turn);
@@ -145,43 +155,77 @@ impl Proposer {
 
     /// The applying rounds begin only after the check. They hold up their partitions' queues, in which the check of another attempt may wait.
     fn propose_commit(&self, attempt: Box<Attempt>, decision: EarlyStep, changes: Changes, turn: &mut WorkBatch) {
-        attempt.request.charge(&attempt.reading);
+        let pending = self.begin_applying(&attempt, changes, turn);
+        let then: AfterStep = Box::new(move |this, ended, turn| {
+            let is_committed = ended.map(|seen| {
+                let decided = seen.decision_for(&attempt.lock);
+                debug_assert_ne!(decided, Decided::NotYet, "the step has stored a decision, or has found one");
+                matches!(decided, Decided::Commit(_))
+            });
+            this.on_decided(attempt, pending, is_committed, turn);
+        });
+        decision.go_on(self, then, 0, turn);
+    }
+
+    /// Proposes the commit in the open round of the deciding partition, together with that partition's writes.
+    fn commit_at_decider(&self, mut attempt: Box<Attempt>, commit: Commit, mut changes: Changes, turn: &mut WorkBatch) {
+        let mut mutations = std::mem::take(&mut changes.mutations[attempt.last()]);
+        let Some(record) = self.commit_record(&attempt, commit) else {
+            return self.abort(
+                attempt,
+                CqlError::Server("the commit of the transaction cannot be stored".into()),
+                turn,
+            );
+        };
+        mutations.push(record);
+        let open = attempt.open.take().expect("the attempt has kept the round since its evaluation");
+        let pending = self.begin_applying(&attempt, changes, turn);
+        let then: AfterStep = Box::new(move |this, ended, turn| {
+            this.on_decided(attempt, pending, ended.map(|seen| seen.has_committed), turn);
+        });
+        open.commit(self, mutations, then, turn);
+    }
+
+    /// Lets the steps that apply a commit collect their promises.
+    fn begin_applying(&self, attempt: &Attempt, changes: Changes, turn: &mut WorkBatch) -> (Effects, Vec<Application>) {
         let (Changes { stamp, effects, mutations }, mut applications) = (changes, Vec::new());
+        debug_assert!(stamp > attempt.ballot, "a commit is later than all that its attempt has read");
         for (at, own) in mutations.into_iter().enumerate().filter(|(_, own)| !own.is_empty()) {
             let is_awaited = own.iter().any(|mutation| mutation.table == attempt.locked_table(at));
-            let (step, transaction) = EarlyStep::new(|then| self.unlocking(&attempt, at, (stamp, own), then));
+            let (step, transaction) = EarlyStep::new(|then| self.unlocking(attempt, at, (stamp, own), then));
             self.enqueue(transaction, turn);
             applications.push(Application { at, step, is_awaited });
         }
-        let then: AfterStep =
-            Box::new(move |this, ends, turn| this.on_decided(attempt, (effects, applications), ends, turn));
-        decision.go_on(self, then, 0, turn);
+        (effects, applications)
     }
 
     fn on_decided(
         &self,
         attempt: Box<Attempt>,
         (effects, applications): (Effects, Vec<Application>),
-        decided: Result<Seen, CqlError>,
+        is_committed: Result<bool, CqlError>,
         turn: &mut WorkBatch,
     ) {
-        let error = match decided.as_ref().map(|seen| seen.decision_for(&attempt.lock)) {
-            Ok(Decided::Commit(commit)) => {
-                debug_assert!(commit.stamp > attempt.ballot, "a commit is later than all that its attempt has read");
-                return self.apply(attempt, effects, applications, turn);
-            }
-            Ok(other) => {
-                debug_assert_eq!(other, Decided::NoWrites, "a decided attempt unlocks without writes only if aborted");
-                attempt.request.timeout()
-            }
-            Err(error) => error.clone(),
-        };
+        let has_decider = attempt.claims[attempt.last()].is_some_and(|claim| claim.state == ClaimState::Deciding);
+        if let Ok(true) = is_committed {
+            attempt.request.charge(&attempt.reading);
+            return self.apply(attempt, effects, applications, turn);
+        }
         applications.into_iter().for_each(|application| application.step.cancel(self, turn));
+        let error = match is_committed {
+            // Another round has come between the read and the proposal.
+            Ok(_) if has_decider => return self.try_again(attempt, None, turn),
+            Ok(_) => attempt.request.timeout(),
+            Err(error) => error,
+        };
+        attempt.request.charge(&attempt.reading);
         if !matches!(error, CqlError::CasWriteUnknown { .. }) {
             return self.abort(attempt, error, turn);
         }
         for (at, claim) in attempt.claims.iter().enumerate().filter_map(|(at, claim)| Some((at, (*claim)?))) {
-            self.recover_later(attempt.participant(at), claim.table, attempt.lock, turn);
+            if claim.state != ClaimState::Deciding {
+                self.recover_later(attempt.participant(at), claim.table, &attempt.lock, turn);
+            }
             self.leave_gate(&attempt.place(at), turn);
         }
         let error = if attempt.request.bound.is_read_only() { attempt.request.timeout() } else { error };
@@ -189,12 +233,12 @@ impl Proposer {
     }
 
     /// Has the lock of a partition removed as if its coordinator were gone.
-    fn recover_later(&self, participant: &Participant, locked: TableRef, lock: LaterLock, turn: &mut WorkBatch) {
+    fn recover_later(&self, participant: &Participant, locked: TableRef, lock: &LaterLock, turn: &mut WorkBatch) {
         let cluster = self.context.cluster_state();
         if let Some(table) =
             cluster.as_ref().and_then(|cluster| cluster.table(locked.id)).filter(|table| table.table == locked)
         {
-            self.recover(table, (participant.token, &participant.key), lock, turn);
+            self.recover(table, (participant.token, &participant.key), lock.clone(), turn);
         }
     }
 
@@ -210,13 +254,15 @@ impl Proposer {
         let (Attempt { request, lock, key_group, .. }, deadline_ms) = (*attempt, self.dispatcher.write_deadline_ms());
         let done = move |this: &Proposer, results: Results, turn: &mut WorkBatch| {
             let mut result = Ok((effects.is_applied, effects.cells));
-            for (at, _) in results.into_iter().filter(|(_, ends)| ends.is_err()) {
+            for (at, _) in results.into_iter().filter(|(_, ended)| ended.is_err()) {
                 let Some(claim) = claims[at].filter(|claim| !this.is_gone(claim.table)) else { continue };
-                this.recover_later(&request.bound.participants()[at], claim.table, lock, turn);
+                this.recover_later(&request.bound.participants()[at], claim.table, &lock, turn);
                 // As for a conditional write, the type SIMPLE says that the transaction is committed.
                 result = Err(CqlError::write_timeout(request.level, 0, 1, WriteType::Simple));
             }
-            key_group.into_iter().for_each(|group| this.free_key_when_applied((&request, lock, group), &written, turn));
+            if let Some(group) = key_group {
+                this.free_key_when_applied((&request, lock, group), &written, turn);
+            }
             this.answer(request, result);
         };
         let (awaited, others): (Vec<_>, Vec<_>) = applications.into_iter().partition(|one| one.is_awaited);

@@ -83,7 +83,8 @@ impl Proposer {
             (self.context.clock.stamp_now(), request.deadline_ms.saturating_sub(self.dispatcher.now_ms()));
         // The ids above a key must not overflow.
         let (attempt, deadline) = (u128::from(random() >> 1) << 64 | u128::from(random()), began + left_ms * 1_000);
-        let new = LaterLock { attempt, token, began, deadline, is_read_lock: false, decision_key: attempt };
+        let new =
+            LaterLock { attempt, token, began, deadline, is_read_lock: false, decision_key: attempt, decider: None };
         let Some((cluster, group)) =
             cluster.and_then(|cluster| Some((cluster.clone(), group_of(&cluster, near, token)?)))
         else {
@@ -92,12 +93,12 @@ impl Proposer {
         // A key stays with its token, whose replicas may have changed.
         let is_in_place = |last: &LaterLock| group_of(&cluster, near, last.token).as_ref() == Some(&group);
         let last = self.decision_keys.take(&group).filter(is_in_place).unwrap_or(new);
-        Some((LaterLock { attempt: last.attempt + 1, began, deadline, ..last }, Some(group)))
+        Some((LaterLock { attempt: last.attempt + 1, began, deadline, decider: None, ..last }, Some(group)))
     }
 
     /// Frees the key of an attempt that can never commit.
     pub(super) fn free_key(&self, attempt: &mut Attempt) {
-        attempt.key_group.take().into_iter().for_each(|group| self.decision_keys.put_back(group, attempt.lock));
+        attempt.key_group.take().into_iter().for_each(|group| self.decision_keys.put_back(group, attempt.lock.clone()));
     }
 
     /// Frees the key of a committed attempt, unless one of the participants in `written` still has its lock. A serial read has the last
@@ -112,7 +113,7 @@ impl Proposer {
             return self.decision_keys.put_back(group, lock);
         }
         let after = join(written.len(), move |this, results, _| {
-            if results.iter().all(|(_, ends)| ends.as_ref().is_ok_and(|seen| !seen.is_locked_by(lock.attempt))) {
+            if results.iter().all(|(_, ended)| ended.as_ref().is_ok_and(|seen| !seen.is_locked_by(lock.attempt))) {
                 this.decision_keys.put_back(group, lock);
             }
         });

@@ -11,6 +11,7 @@ use super::{Request, Results, Versions, join};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::Proposer;
 use crate::coordinator::paxos::purpose::Purpose;
+use crate::coordinator::paxos::step::Seen;
 
 impl Proposer {
     /// Begins an attempt. See [`Attempt::conflicts`].
@@ -35,6 +36,7 @@ impl Proposer {
             ballot: 0,
             covers_level: true,
             stored: None,
+            open: None,
         };
         self.take_gates(Box::new(attempt), turn);
     }
@@ -51,7 +53,7 @@ impl Proposer {
                 continue;
             }
             let has_other_gates = attempt.claims.iter().any(Option::is_some);
-            let mut waiting = attempt.next_step(at)(Box::new(move |this, ends, turn| match ends {
+            let mut waiting = attempt.next_step(at)(Box::new(move |this, ended, turn| match ended {
                 Ok(seen) if seen.has_gate => {
                     attempt.claims[at] = claim;
                     this.take_gates(attempt, turn);
@@ -72,7 +74,9 @@ impl Proposer {
 
     /// Locks the next batch of participants. The first batch of a transaction also reads the participants that need no lock.
     fn lock_next(&self, mut attempt: Box<Attempt>, turn: &mut WorkBatch) {
-        let is_missing = |at: &usize| attempt.claims[*at].is_some_and(|claim| claim.state != ClaimState::Locked);
+        let is_missing = |at: &usize| {
+            attempt.claims[*at].is_some_and(|claim| !matches!(claim.state, ClaimState::Locked | ClaimState::Deciding))
+        };
         let mut locks = Vec::from_iter((0..attempt.claims.len()).filter(is_missing));
         if locks.is_empty() {
             // Other readers of these partitions need no locks of their own while they cannot change.
@@ -90,6 +94,11 @@ impl Proposer {
         };
         locks.truncate(locks.iter().position(is_busy).map_or(usize::MAX, |busy| busy + 1));
         let waits = locks.len() == 1 || Flaw::WaitsWithLaterLocks.is_planted();
+        if is_first && locks.last() == Some(&attempt.last()) {
+            attempt.lock.decider = self.decider_of(&attempt);
+        }
+        let (last, decider) = (attempt.last(), attempt.lock.decider.as_ref().filter(|_| is_first));
+        let ballot_max = decider.map(|decider| decider.ballot_max);
         let reads_early = is_first && attempt.conflicts == 0;
         let batch = locks.into_iter().chain(attempt.unlocked().filter(|_| reads_early));
         let steps = Vec::from_iter(batch.map(|at| (at, attempt.needs_lock(at), attempt.next_step(at))));
@@ -97,6 +106,7 @@ impl Proposer {
         for (at, is_lock, step) in steps {
             let mut transaction = step(after(at));
             transaction.set_waits(is_lock && waits);
+            transaction.set_open_until(ballot_max.filter(|_| at == last));
             self.enqueue(transaction, turn);
         }
     }
@@ -104,11 +114,14 @@ impl Proposer {
     fn on_locked(&self, mut attempt: Box<Attempt>, results: Results, turn: &mut WorkBatch) {
         let mut failure = None;
         attempt.blocked_at = None;
-        for (at, result) in results {
+        for (at, mut result) in results {
             let is_lock = attempt.needs_lock(at);
             if let Some(claim) = &mut attempt.claims[at] {
-                match &result {
+                match &mut result {
                     Ok(seen) if seen.is_blocked => {}
+                    Ok(Seen { open: open @ Some(_), table, .. }) => {
+                        (*claim, attempt.open) = (Claim { table: *table, state: ClaimState::Deciding }, open.take());
+                    }
                     Ok(seen) => *claim = Claim { table: seen.table, state: ClaimState::Locked },
                     Err(_) => claim.state = ClaimState::Unknown,
                 }

@@ -1,10 +1,12 @@
 //! Runs BEGIN TRANSACTION, and the plain writes of transactional tables. docs/TRANSACTIONS.md describes the protocol.
 //!
 //! A transaction on one partition is one round. Any other transaction that writes takes locks, as does a [`read_only`] transaction
-//! whose partitions keep changing. Its [`state`] passes through [`locking`], [`checking`] and [`committing`]. All end in [`result`].
+//! whose partitions keep changing. Its [`state`] passes through [`locking`], [`checking`] and [`committing`], and
+//! [`deciding`] spares it one lock. All end in [`result`].
 
 mod checking;
 mod committing;
+mod deciding;
 mod decision_keys;
 mod locking;
 mod read_only;
@@ -22,7 +24,7 @@ use starling_ring::requirement::RequirementError;
 use starling_storage::model::TableRef;
 
 use super::purpose::Purpose;
-use super::step::{Action, AfterStep, Ends, Seen, Step};
+use super::step::{Action, AfterStep, Seen, Step, StepResult};
 use super::{Proposer, Transaction};
 use crate::coordinator::call::ClientCall;
 use crate::coordinator::dispatcher::turn::WorkBatch;
@@ -80,6 +82,13 @@ impl Transaction {
             step.waits = waits;
         }
     }
+
+    /// See [`Step::open_until`].
+    fn set_open_until(&mut self, ballot_max: Option<Ballot>) {
+        if let Purpose::Step(step) = &mut self.purpose {
+            step.open_until = ballot_max;
+        }
+    }
 }
 
 /// For each participant that is read without a lock: the incarnation and the last write that its first read has found.
@@ -104,7 +113,7 @@ impl Versions {
 }
 
 /// The results of steps that run at the same time, in the order of their participants.
-type Results = Vec<(usize, Ends)>;
+type Results = Vec<(usize, StepResult)>;
 
 /// Returns a function that makes the continuation for each of `count` steps. The last step to end calls `then`.
 fn join(
@@ -114,9 +123,9 @@ fn join(
     let shared = Arc::new(Mutex::new((Results::new(), Some(then))));
     move |participant| {
         let shared = shared.clone();
-        Box::new(move |this, ends, turn| {
+        Box::new(move |this, ended, turn| {
             let mut guard = shared.lock();
-            guard.0.push((participant, ends));
+            guard.0.push((participant, ended));
             if guard.0.len() == count
                 && let (mut results, Some(then)) = std::mem::take(&mut *guard)
             {
@@ -170,7 +179,7 @@ impl Proposer {
         let action =
             Action::Whole { bound: request.bound.clone(), request_id: request.request_id, now_s: request.now_s };
         let step = request.step(0, action);
-        let then = move |this: &Proposer, result: Ends, turn: &mut WorkBatch| match result {
+        let then = move |this: &Proposer, result: StepResult, turn: &mut WorkBatch| match result {
             Ok(Seen { stored: Some(stored), covers_level, .. }) => {
                 this.repeat_result(request, &stored, covers_level, turn)
             }

@@ -80,8 +80,8 @@ impl Proposer {
 
     fn on_pass(&self, mut attempt: Box<Attempt>, results: Results, turn: &mut WorkBatch) {
         let mut has_changed = false;
-        for (at, ends) in results {
-            let fed = ends.and_then(|seen| {
+        for (at, ended) in results {
+            let fed = ended.and_then(|seen| {
                 has_changed |= seen.is_blocked || attempt.versions.has_changed(at, &seen);
                 attempt.versions.note(at, &seen);
                 seen.data.map_or(Ok(()), |data| attempt.reading.feed(at, data))

@@ -15,6 +15,7 @@ use super::decision_keys::KeyGroup;
 use super::{Request, Versions};
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::gate::Place;
+use crate::coordinator::paxos::open_round::OpenRound;
 use crate::coordinator::paxos::step::{Action, AfterStep};
 use crate::coordinator::paxos::{Proposer, Transaction};
 
@@ -29,7 +30,7 @@ pub(super) struct Attempt {
     pub reading: Reading,
     /// For each participant whose gate this attempt holds.
     pub claims: Vec<Option<Claim>>,
-    /// Of the participants that it reads without a lock.
+    /// Of the participants that it has read without a lock.
     pub versions: Versions,
     /// Whether it has read such a participant before it had all locks.
     pub has_read_early: bool,
@@ -45,6 +46,8 @@ pub(super) struct Attempt {
     pub covers_level: bool,
     /// The result of an earlier attempt with the same request id.
     pub stored: Option<Bytes>,
+    /// The round of its [deciding](super::deciding) partition, which is the last participant.
+    pub open: Option<OpenRound>,
 }
 
 #[derive(Clone, Copy)]
@@ -60,12 +63,23 @@ pub(super) enum ClaimState {
     Unlocked,
     /// The step that locks has failed.
     Unknown,
+    /// The partition's round is open, or has proposed the commit.
+    Deciding,
     Locked,
 }
 
 impl Attempt {
     pub fn participant(&self, at: usize) -> &Participant {
         &self.request.bound.participants()[at]
+    }
+
+    /// The index of the last participant.
+    pub fn last(&self) -> usize {
+        self.claims.len() - 1
+    }
+
+    pub fn set_claim(&mut self, at: usize, state: ClaimState) {
+        self.claims[at].iter_mut().for_each(|claim| claim.state = state);
     }
 
     pub fn place(&self, at: usize) -> Place {
@@ -114,10 +128,14 @@ impl Proposer {
 
     /// Unlocks a participant without a write, and keeps its gate.
     pub(super) fn unlock(&self, attempt: &mut Attempt, at: usize, turn: &mut WorkBatch) {
-        if let Some(claim) = attempt.claims[at].as_mut().filter(|claim| claim.state != ClaimState::Unlocked) {
-            claim.state = ClaimState::Unlocked;
-            self.enqueue(self.unlocking(attempt, at, (0, Vec::new()), Box::new(|_, _, _| {})), turn);
+        match attempt.claims[at].map(|claim| claim.state) {
+            None | Some(ClaimState::Unlocked) => {}
+            Some(ClaimState::Deciding) => attempt.open.take().into_iter().for_each(|open| open.cancel(self, turn)),
+            Some(ClaimState::Unknown | ClaimState::Locked) => {
+                self.enqueue(self.unlocking(attempt, at, (0, Vec::new()), Box::new(|_, _, _| {})), turn);
+            }
         }
+        attempt.set_claim(at, ClaimState::Unlocked);
     }
 
     /// Gives up all locks and gates that an attempt still has. A gate opens at once, because the next request queues behind the unlock.
@@ -153,7 +171,7 @@ impl Proposer {
             return self.begin_locking(request, conflicts + 1, turn);
         };
         let step = request.step(at, Action::Read(None));
-        let waiting = step(Box::new(move |this, ends, turn| match ends {
+        let waiting = step(Box::new(move |this, ended, turn| match ended {
             Ok(_) => this.begin_locking(request, conflicts + 1, turn),
             Err(error) => this.answer(request, Err(error)),
         }));

@@ -2,9 +2,9 @@
 //! syncs take time. docs/manual/figures.md has the printed figures.
 
 use starling_simulation::random::Random;
-use starling_simulation::transactions::Request;
+use starling_simulation::transactions::{Layout, Request, Script, Treatment};
 
-use super::{Crowd, Tally, add, add_if, audit, cluster, measure, read_serially};
+use super::{Crowd, Tally, add, add_if, audit, cluster, measure, read_serially, with_rows};
 use crate::transactions::{cql, with_planted_bugs};
 
 const ACCOUNTS: [usize; 8] = [0, 1, 2, 3, 4, 5, 6, 7];
@@ -62,7 +62,17 @@ fn orders_do_not_queue_at_a_tested_row() -> bool {
 }
 
 fn latency_does_not_grow_with_the_partitions() -> bool {
-    let mut script = cluster(80, 101);
+    has_short_latencies(cluster(80, 101))
+}
+
+/// Three datacenters have two nodes and one replica each. So the coordinator lacks half of the partitions.
+fn latency_does_not_grow_with_the_nodes() -> bool {
+    let mut script = with_rows(Script::in_datacenters(Layout { replicas: 1, ..Layout::of(6) }, 3), 101);
+    script.intercept(|message| Treatment::Delay(if message.from % 3 == message.to % 3 { 0 } else { 40_000 }));
+    has_short_latencies(script)
+}
+
+fn has_short_latencies(mut script: Script) -> bool {
     [2, 10, 100].into_iter().all(|partitions| {
         let keys = Vec::from_iter(0..partitions);
         [add(&keys), add_if(0, &keys[1..])].into_iter().all(|request| {
@@ -97,5 +107,6 @@ with_planted_bugs! {
     waiting_writes_share_a_round: writers_of_one_row_share_rounds, RoundsAreNotShared;
     a_tested_row_is_not_locked: orders_do_not_queue_at_a_tested_row, ReadsAreLocked;
     a_transaction_takes_five_round_trips: latency_does_not_grow_with_the_partitions, LocksOneByOne;
+    a_near_voter_accepts_first: latency_does_not_grow_with_the_nodes, OnlyOwnReplicaAcceptsFirst;
     hopeless_transactions_are_refused_early: overload_wastes_no_work, HopelessRequestsWait;
 }

@@ -14,7 +14,13 @@ use super::cql;
 /// Three nodes, whose messages take so many milliseconds there and back. `sim.t` is transactional, and `sim.plain` is not. Both have
 /// the rows `0..keys`, with `n = 0`.
 fn cluster(round_trip_ms: u64, keys: usize) -> Script {
-    let mut script = Script::new(Layout::of(3));
+    let mut script = with_rows(Script::new(Layout::of(3)), keys);
+    script.intercept(move |_| Treatment::Delay(500 * round_trip_ms));
+    script.run_for(500);
+    script
+}
+
+fn with_rows(mut script: Script, keys: usize) -> Script {
     for (table, options) in [("t", "WITH transactional_mode = 'full'"), ("plain", "")] {
         let create = format!("CREATE TABLE sim.{table} (k int PRIMARY KEY, n bigint, l list<bigint>) {options}");
         let inserts = (0..keys).map(|key| format!("INSERT INTO sim.{table} (k, n) VALUES ({key}, 0) IF NOT EXISTS"));
@@ -23,8 +29,6 @@ fn cluster(round_trip_ms: u64, keys: usize) -> Script {
             assert!(reply.is_success(), "{text}: {reply:?}");
         }
     }
-    script.intercept(move |_| Treatment::Delay(500 * round_trip_ms));
-    script.run_for(500);
     script
 }
 
