@@ -125,6 +125,12 @@ pub enum Flaw {
     /// A coordinator that is no voter always commits in a third round trip.
     #[doc(hidden)]
     OnlyOwnReplicaAcceptsFirst,
+    /// A replica calls a deciding partition's proposal applied although it lacks the commit.
+    #[doc(hidden)]
+    MarkCountsWithoutCommit,
+    /// A commit that no replica has accepted prepares again, while its attempt holds the turns of earlier partitions.
+    #[doc(hidden)]
+    RejectedCommitPreparesAgain,
 }
 
 #[cfg(feature = "planted")]

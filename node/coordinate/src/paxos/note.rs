@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use starling_message::attempt::{Commit, Decider, LaterLock, LaterNote, Lock, Note};
-use starling_message::{Ballot, Payload, ReplicaFailure};
+use starling_message::{Ballot, Payload, Proposal, ReplicaFailure};
 use starling_model::model::{Cell, CellContent, ColumnId, Expiry, Mutation, Partition, TableRef};
 use starling_model::stub::is_stub;
 
@@ -21,11 +21,21 @@ pub fn slot_of_decision(table: TableRef, lock: &LaterLock) -> Slot {
     Slot { table, token: lock.token, key: Bytes::copy_from_slice(&lock.decision_key.to_be_bytes()) }
 }
 
-/// Where an attempt's commit is stored at its deciding partition. `table` is the Paxos companion of the attempt's table. The slot sorts
-/// after that partition's Paxos state, so a new replica that has streamed the mark "decided" also streams the commit.
+/// Where an attempt's commit is stored at its deciding partition. `table` is the Paxos companion of the attempt's table.
 #[doc(hidden)]
 pub fn slot_of_commit(table: TableRef, decider: &Decider, attempt: u128) -> Slot {
     Slot { table, token: decider.token, key: [&decider.key.0[..], &attempt.to_be_bytes()].concat().into() }
+}
+
+/// Where a proposal for the partition of `state` stores a commit, if it does.
+#[doc(hidden)]
+pub fn slot_of_proposed_commit(state: &Slot, proposal: &Proposal) -> Option<Slot> {
+    let Mutation { table, partition, .. } = Mutation::decode(&proposal.mutations.last()?.0).ok()?;
+    (table == state.table && partition.key != state.key).then_some(Slot {
+        table,
+        token: state.token,
+        key: partition.key,
+    })
 }
 
 /// The commit in a stored partition of the companion.

@@ -59,6 +59,9 @@ impl Proposer {
                 let forget = |request: &mut Transaction| request.proposed.retain(|(origin, _)| *origin != ballot);
                 forget(&mut round.transaction);
                 round.transaction.riders.iter_mut().for_each(|rider| forget(rider));
+                if round.transaction.has_lost_commit() {
+                    return this.proposer.give_up_commit(round, turn);
+                }
                 return this.proposer.retry(round.transaction, &gather, turn);
             }
             // If the first voter cannot accept, as when its disk is full, the other voters may still be a quorum. That is

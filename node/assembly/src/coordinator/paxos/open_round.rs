@@ -2,6 +2,7 @@
 //! proposes: the lock, or the commit. The promises do the work of a lock, because the proposal fails if another round has come between.
 
 use starling_coordinate::paxos::Findings;
+use starling_coordinate::paxos::outcome::Outcome;
 use starling_message::Ballot;
 use starling_planted::Flaw;
 use starling_storage::model::Mutation;
@@ -22,6 +23,13 @@ impl Transaction {
     fn step(&mut self) -> &mut Step {
         let Purpose::Step(step) = &mut self.purpose else { unreachable!("only the round of a step is left open") };
         step
+    }
+
+    /// Whether this is a commit that no replica may have accepted, after its proposal was rejected.
+    pub(super) fn has_lost_commit(&self) -> bool {
+        matches!(self.purpose.action(), Some(Action::Commit { .. }))
+            && self.proposed.is_empty()
+            && !Flaw::RejectedCommitPreparesAgain.is_planted()
     }
 }
 
@@ -59,6 +67,13 @@ impl Proposer {
         let then = std::mem::replace(&mut round.transaction.step().then, Box::new(|_, _, _| {}));
         seen.open = Some(OpenRound { round, findings });
         self.dispatcher.pause(0, turn, move |this, turn| then(&this.proposer, Ok(seen), turn));
+    }
+
+    /// Ends a [lost](Transaction::has_lost_commit) commit. Another round could wait for a rival that waits for the attempt's other partitions.
+    pub(super) fn give_up_commit(&self, mut round: Box<Round>, turn: &mut WorkBatch) {
+        self.release(&round, false, turn);
+        round.transaction.step().seen.iter_mut().for_each(|seen| seen.has_committed = false);
+        self.end(round.transaction, Ok(Outcome::Applied(None)), turn);
     }
 
     /// Ends a round that has its promises, and fails its step.

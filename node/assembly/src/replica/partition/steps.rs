@@ -6,9 +6,10 @@ use starling_catalog::schema::{Companion, Table, TableRole};
 use starling_coordinate::counter::{Folding, Increments, leader_shard};
 use starling_coordinate::paxos::{Slot, acceptor, note, outcome, timestamp_us};
 use starling_message::{
-    Ballot, PartitionAnswer, PartitionStep, PaxosState, Payload, Prepare, Promise, ReplicaAnswer, ReplicaFailure,
+    Accepted, Ballot, PartitionAnswer, PartitionStep, PaxosState, Payload, Prepare, Promise, Proposal, ReplicaAnswer,
+    ReplicaFailure,
 };
-use starling_planted::{Limit, limit};
+use starling_planted::{Flaw, Limit, limit};
 use starling_storage::canonical::newest_timestamp_us;
 use starling_storage::engine::EngineError;
 use starling_storage::model::{Mutation, Partition, ReadCommand, ReadResult, ReadTarget, TableRef};
@@ -174,6 +175,9 @@ impl Execution<'_> {
         let slot = self.slot()?;
         let (stored, floor) = (self.read(&slot.read_command())?.partitions.pop(), self.floor()?);
         let mut state = stored.as_ref().map(acceptor::decode).transpose()?.unwrap_or_default();
+        if let Some(accepted) = state.accepted.as_mut().filter(|one| one.is_decided && self.table.is_transactional()) {
+            accepted.is_decided = !self.lacks_commit(&slot, accepted)?;
+        }
         let failed = self.locks.failed_accepts.ballot((self.job.table().id, slot.token));
         state.promised = state.promised.max(failed.unwrap_or(0));
         let promised = prepare.promises.then_some(prepare.ballot);
@@ -195,6 +199,21 @@ impl Execution<'_> {
         }
         let answers = vec![answer(PartitionAnswer::Promise(Promise { state, data, outcomes }))];
         Ok(Effect { mutations: promise.into_iter().collect(), answers, promised })
+    }
+
+    /// Whether this replica has streamed the mark "decided" of a deciding partition, but not the commit, which is another row of the
+    /// same table. Once the repair watermark has passed the proposal, no lock needs the commit.
+    fn lacks_commit(&self, state: &Slot, accepted: &Accepted) -> Result<bool, Stop> {
+        let context = &self.locks.context;
+        let is_needed = |proposal: &&Proposal| {
+            context.clock.stamp_time.issued_s(proposal.origin) >= context.watermark.of_table_s(self.table.table.id)
+                && !Flaw::MarkCountsWithoutCommit.is_planted()
+        };
+        let proposal = accepted.proposal.as_ref().filter(is_needed);
+        match proposal.and_then(|proposal| note::slot_of_proposed_commit(state, proposal)) {
+            Some(commit) => Ok(self.read(&commit.read_command())?.partitions.is_empty()),
+            None => Ok(false),
+        }
     }
 
     /// Adds the increments of several requests to this node's shards.

@@ -2,8 +2,11 @@
 
 use starling_ring::ConsistencyLevel::{All, Serial};
 use starling_ring::Token;
+use starling_simulation::random::Random;
 use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Treatment};
 use starling_storage::canonical::newest_timestamp_us;
+use starling_storage::engine::Durability;
+use starling_storage::model::{Mutation, ReadCommand, ReadTarget};
 
 use super::locks::{cost_of, killing, only, run};
 use super::{cql, dropping, stop_transactions, with_planted_bugs};
@@ -177,8 +180,8 @@ fn reads_again_after_a_rival() -> bool {
     script.reply(ticket).is_success() && audit(&mut script, 1) == Some([99, 111])
 }
 
-/// Only node 1 applies the commit. A read repair spreads the payee's row, and the backup lacks node 1.
-fn is_whole_in_a_restore() -> bool {
+/// Node 0 accepts the commit of a transfer, and only node 1 applies it. A read repair then spreads the payee's row.
+fn commit_at_one_node() -> Script {
     let (mut script, mut number) = (bank(Layout::of(3), ""), accepts());
     let mut has_proposed = false;
     script.intercept(move |message| {
@@ -194,13 +197,52 @@ fn is_whole_in_a_restore() -> bool {
         only(script.ask(2, cql(&format!("SELECT n FROM sim.a WHERE k = '{}'", payee())).at(All)), "n"),
         Some(101)
     );
+    script
+}
+
+fn is_whole_in_a_restore() -> bool {
+    let mut script = commit_at_one_node();
     script.take_snapshot(0);
     script.run_for(5_000);
     let restored = script.restored("a", &[0, 2]).unwrap();
     matches!(&restored[..], [payer, payee] if newest_timestamp_us(payer) == newest_timestamp_us(payee))
 }
 
+/// Node 2 gets the payee's Paxos state without the commit, as streaming can bring it. It then helps to replace the proposal.
+fn keeps_the_commit_at_a_quorum() -> bool {
+    let mut script = commit_at_one_node();
+    script.crash(0);
+    let cluster = script.node(1).unwrap().cluster_state().unwrap();
+    let [table, _] = cluster.schema().table("sim", "a").unwrap().transaction_state().unwrap();
+    let target = ReadTarget::Partition { token: Token::from_key(payee().as_bytes()), key: payee().into() };
+    let mut state = script.store(1).unwrap().read(&ReadCommand::of_stored(table, false, target)).unwrap();
+    let mutation = Mutation { table, issue_stamp: 0, partition: state.partitions.remove(0) };
+    script.store(2).unwrap().commit(&[mutation], Durability::NoSync).unwrap();
+    script.intercept(dropping(|message| message.step == Step::Repair));
+    run(&mut script, 2, &format!("UPDATE sim.a SET note = '' WHERE k = '{}'", payee()));
+    script.intercept(dropping(|message| {
+        message.step == Step::Repair || message.step.is_of_paxos() && [message.from, message.to].contains(&1)
+    }));
+    script.start(&[0]);
+    audit(&mut script, 2) == Some([99, 101])
+}
+
+/// Coordinators begin at the same time, so their short rounds reject each other's commits. A turn expires after 250 ms.
+fn rivals_wait_for_no_turn() -> bool {
+    let (mut script, mut random) = (bank(Layout::of(3), ""), Random::new(1));
+    script.intercept(move |_| Treatment::Delay(random.below(3_000)));
+    (0..60).all(|round| {
+        // After a second without contention, the rounds are short again.
+        script.run_for(1_100);
+        let began_us = script.now_us();
+        let tickets = [round % 3, (round + 1) % 3].map(|node| script.begin(node, cql(&transfer_with(0))));
+        tickets.into_iter().all(|ticket| script.reply(ticket).is_success()) && script.now_us() - began_us < 250_000
+    })
+}
+
 with_planted_bugs! {
+    a_mark_does_not_count_without_its_commit: keeps_the_commit_at_a_quorum, MarkCountsWithoutCommit;
+    a_rejected_commit_gives_up_at_once: rivals_wait_for_no_turn, RejectedCommitPreparesAgain;
     recovery_finds_the_commit: is_finished_by_another_node, RecoveryIgnoresDecider;
     a_fence_ends_the_open_round: does_not_commit_after_the_fence, OpenRoundIgnoresFence;
     only_the_round_that_has_read_commits: reads_again_after_a_rival, CommitInLaterRound;

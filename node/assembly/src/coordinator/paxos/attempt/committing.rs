@@ -177,6 +177,7 @@ impl Proposer {
                 turn,
             );
         };
+        // Replicas look for the commit in the last mutation.
         mutations.push(record);
         let open = attempt.open.take().expect("the attempt has kept the round since its evaluation");
         let pending = self.begin_applying(&attempt, changes, turn);
