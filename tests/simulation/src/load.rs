@@ -17,6 +17,8 @@ use crate::world::{CLIENT_TIMEOUT_US, Event, Phase, World};
 
 /// Delay after which an acknowledged write is looked up on the replicas' disks, in microseconds.
 const LEVEL_CHECK_DELAY_US: u64 = 30_000;
+/// The pause between two checks whether the cluster has healed, in microseconds. A check reads all Paxos state.
+const HEALING_CHECK_INTERVAL_US: u64 = 100_000;
 
 impl World {
     pub(crate) fn client_step(&mut self, client: usize) {
@@ -56,7 +58,11 @@ impl World {
     }
 
     /// Whether all nodes are back, and have finished the work that the faults have left them.
-    fn has_healed(&self) -> bool {
+    fn has_healed(&mut self) -> bool {
+        if self.now() < self.healing_check_us {
+            return false;
+        }
+        self.healing_check_us = self.now() + HEALING_CHECK_INTERVAL_US;
         self.all_ready() && self.hints_are_delivered() && self.is_settled() && self.unfinished_workload().is_none()
     }
 

@@ -93,6 +93,8 @@ pub struct World {
     pub(crate) setup_at_us: u64,
     /// End of the faults, in simulated microseconds.
     pub(crate) end_us: u64,
+    /// When the cluster is next checked for having healed, in simulated microseconds.
+    pub(crate) healing_check_us: u64,
     seconds: u64,
     pub(crate) last_timestamp: i64,
     pub(crate) snapshots: Vec<SnapshotRun>,
@@ -185,6 +187,7 @@ impl World {
             last_write_due_us: 0,
             setup_at_us: 1_000_000,
             end_us: u64::MAX,
+            healing_check_us: 0,
             seconds: 0,
             last_timestamp: 0,
             snapshots: Vec::new(),
