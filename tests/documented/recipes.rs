@@ -110,8 +110,13 @@ async fn transfers_never_overdraw_an_account() {
     let order = |payer: &str, payee: &str, amount: i64| {
         [("payer", Value::from(payer)), ("payee", payee.into()), ("amount", amount.into())]
     };
-    let to_nobody = recipe.run("Transfer", &order("ada", "eve", 30)).await;
-    assert_eq!(to_nobody.first().unwrap().get::<Option<i64>>("payee.balance").unwrap(), None);
+    // Eve has no row, and Fay has a row without a balance.
+    let open_account = "INSERT INTO bank.balances (account) VALUES ('fay')";
+    recipe.session.query(open_account, &[], &QueryOptions::default().consistency(Quorum)).await.unwrap();
+    for payee in ["eve", "fay"] {
+        let refused = recipe.run("Transfer", &order("ada", payee, 30)).await;
+        assert_eq!(refused.first().unwrap().get::<Option<i64>>("payee.balance").unwrap(), None);
+    }
     let mut contenders = JoinSet::new();
     for _ in CONTENDERS {
         let (recipe, values) = (recipe.clone(), order("ada", "bob", 30));
