@@ -46,7 +46,7 @@ jobs:
         uses: actions/cache@v4
         with:
           path: ~/.cache/starling/rocksdb
-          key: rocksdb-${{ hashFiles('Cargo.lock', '.cargo/rocksdb-unity') }}
+          key: rocksdb-${{ hashFiles('Cargo.lock', '.cargo/rocksdb/*') }}
           restore-keys: rocksdb-
       - name: Let root use git in the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -468,3 +468,14 @@ fn the_last_level_is_smaller_than_flushed_files() {
     assert!(file_bytes() < flushed_bytes * 3 / 4, "{} of {flushed_bytes} bytes", file_bytes());
     assert_eq!(engine.get(Space::Rows, &777u32.to_be_bytes()).unwrap(), Some(value(777).into()));
 }
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn checksums_use_the_instruction_of_the_processor() {
+    let folder = tempfile::tempdir().unwrap();
+    drop(RocksEngine::open(folder.path(), &small()).unwrap());
+    let has_wrapper = option_env!("HOST_CXX").is_some_and(|compiler| compiler.ends_with(".cargo/rocksdb/compile"));
+    let is_expected = cfg!(target_feature = "sse4.2") || has_wrapper && is_x86_feature_detected!("sse4.2");
+    let log = std::fs::read_to_string(folder.path().join("LOG")).unwrap();
+    assert_eq!(log.contains("Fast CRC32 supported: Supported on x86"), is_expected);
+}
