@@ -14,6 +14,8 @@ use crate::engine::{EngineError, Space};
 
 /// A new usual TTL takes over after this many writes.
 const LEAD_MAX: u8 = 16;
+/// TTLs that differ by at most this fraction count as the longer one. People add a random part, so that rows do not expire together.
+const ALIKE_TTL_SHARE: u32 = 32;
 /// A longer value stays outside windows if it expires before it is settled, because a stub then frees its space sooner.
 const UNSTUBBED_BYTES_MAX: usize = 64;
 /// A grace period above this many seconds and above the TTL suspends purging, as during a restore. A window that was sized for it would
@@ -54,7 +56,12 @@ impl Planner {
         if self.lead == 0 {
             self.ttl_s = ttl_s;
         }
-        self.lead = if ttl_s == self.ttl_s { LEAD_MAX.min(self.lead + 1) } else { self.lead - 1 };
+        let longer_s = ttl_s.max(self.ttl_s);
+        if ttl_s.abs_diff(self.ttl_s) <= longer_s / ALIKE_TTL_SHARE {
+            (self.ttl_s, self.lead) = (longer_s, LEAD_MAX.min(self.lead + 1));
+        } else {
+            self.lead -= 1;
+        }
     }
 }
 

@@ -33,6 +33,22 @@ fn one_row_with_a_long_ttl_makes_no_long_window() {
 }
 
 #[test]
+fn a_ttl_with_a_random_part_gets_as_few_windows_as_a_constant_ttl() {
+    const DAY_S: i64 = 86_400;
+    let [constant, varying] = [1, 3_600].map(|spread_s: i64| {
+        let directory = tempfile::tempdir().unwrap();
+        let store = open(rocks(directory.path()), options(Some(86_400)));
+        purge(&store, START_S);
+        for hour in 0..240 * 24 {
+            let (at_s, ttl_s) = (START_S + hour * 3_600, 365 * DAY_S + hour * 7_919 % spread_s);
+            write(&store, time(at_s), at_s, ttl_s.try_into().unwrap());
+        }
+        store.window_count(TABLE).0
+    });
+    assert!(constant < 48 && varying <= constant + 1, "{constant} and {varying} windows");
+}
+
+#[test]
 fn no_window_is_created_while_purging_is_suspended() {
     let restore = |store: &Store| {
         let mut suspended = options(Some(10));
