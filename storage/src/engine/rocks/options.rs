@@ -1,7 +1,10 @@
 //! How RocksDB is set up.
 
 use rocksdb::statistics::StatsLevel;
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, Env, LogLevel, MergeOperands, Options};
+use rocksdb::{
+    BlockBasedOptions, Cache, ChecksumType, DBCompressionType, DataBlockIndexType, Env, LogLevel, MergeOperands,
+    Options,
+};
 use starling_encryption::Keys;
 use starling_file_index::rows::TableRules;
 
@@ -10,6 +13,9 @@ use super::index_layout::IndexLayout;
 use super::shape::Shape;
 use crate::engine::{EngineError, Space};
 
+/// RocksDB's format of table files. Older releases read this format, and `storage/splice` reads and writes it, with XXH3 checksums. So
+/// neither may follow RocksDB's defaults.
+const FILE_FORMAT: i32 = 7;
 /// Bits per key in the Bloom filters, for 1% false positives.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// Keys for each entry of the hash index in a data block. A lower ratio has fewer collisions, after which a lookup searches the
@@ -180,6 +186,8 @@ fn complete(
     (layout, rules): (IndexLayout, &TableRules),
 ) -> Options {
     let mut blocks = BlockBasedOptions::default();
+    blocks.set_format_version(FILE_FORMAT);
+    blocks.set_checksum_type(ChecksumType::XXH3);
     blocks.set_block_cache(cache);
     // Index entries are found by seeks, which use no filter.
     if space != Space::Indexes {
