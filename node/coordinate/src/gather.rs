@@ -198,6 +198,12 @@ impl Gather {
             && self.failures.iter().all(|(_, reason)| is_lasting(reason))
     }
 
+    /// Whether a replica has truncated or dropped the table.
+    #[doc(hidden)]
+    pub fn has_found_table_gone(&self) -> bool {
+        self.failures.iter().any(|(_, reason)| *reason == Some(ReplicaFailure::Gone))
+    }
+
     /// The error for the client, if asking again would not bring a quorum: that of a write of this kind, or that of a read.
     pub fn failure(&self, kind: Option<WriteType>) -> Option<CqlError> {
         let tally = self.tally.as_ref().filter(|_| self.has_failed_for_good())?.unmet();

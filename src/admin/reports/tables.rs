@@ -111,7 +111,7 @@ pub(super) fn stats(node: &Endpoint, arguments: &StatsArguments) -> Result<()> {
         Order::WriteLatency => "write_p99_us",
     });
     let note = "Sizes and rows count every replica. Age is the time since they were measured; --refresh measures them now.\n\
-                Hidden is the further disk space for Paxos, transactions and request ids.";
+                Hidden is the further disk space for Paxos, locks and request ids, without the decisions of transactions.";
     report.show(&selection.output, &COLUMNS, [NO_TABLES, note])
 }
 

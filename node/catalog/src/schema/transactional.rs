@@ -175,7 +175,7 @@ impl Schema {
             self.replace(marked);
             format!(
                 "Transactions can use {}.{} once repair has brought its earlier writes to all replicas. That takes about \
-                 20 seconds for a small table, and needs all nodes",
+                 half a minute for a small table, and needs all nodes",
                 table.keyspace, table.name
             )
         };

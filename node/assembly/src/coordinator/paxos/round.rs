@@ -148,6 +148,10 @@ impl Proposer {
         let voters = Voters::new(replicas.clone(), old, new);
         transaction.quorum = voters.requirement.required();
         // TRUNCATE has removed the Paxos state, which would have told what became of the earlier proposals.
+        // A lock is simply taken again.
+        if table.table != transaction.table.table && transaction.purpose.is_lock() {
+            transaction.proposed.clear();
+        }
         let is_truncated = table.table != transaction.table.table && !transaction.proposed.is_empty();
         if self.dispatcher.now_ms() >= transaction.deadline_ms || is_truncated {
             return Err(self.timeout_of(transaction));
@@ -279,9 +283,9 @@ impl Proposer {
 
     /// Begins the next round after a step has failed, unless that cannot help.
     pub(super) fn retry(&self, mut transaction: Box<Transaction>, gather: &Gather, turn: &mut WorkBatch) {
-        if let Some(error) =
-            gather.failure(transaction.purpose.write_type()).filter(|_| !self.is_truncated(&transaction))
-        {
+        // The replicas may know of a TRUNCATE before this node does.
+        let is_truncated = gather.has_found_table_gone() || self.is_truncated(&transaction);
+        if let Some(error) = gather.failure(transaction.purpose.write_type()).filter(|_| !is_truncated) {
             return self.fail(transaction, error, turn);
         }
         if let Some((replica, position)) = gather.stale {

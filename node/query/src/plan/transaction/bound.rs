@@ -271,12 +271,18 @@ impl BoundTransaction {
             self.participants.iter().map(|one| format!("{}.{}", one.table.keyspace, one.table.name)),
         );
         let partitions = counted(self.participants.len(), "partition");
+        let writes_all = self.participants.iter().all(|participant| participant.is_written);
         let steps: &[&str] = match (self.is_read_only(), self.is_single_round()) {
             (true, _) => &[
                 "read: a quorum answers for each partition",
                 "check: with several partitions, none may have changed meanwhile",
             ],
             (false, true) => &["Paxos: a quorum reads the partition, and then accepts the write"],
+            (false, false) if writes_all && names.len() == 1 && self.participants.len() > 1 => &[
+                "lock: one round of Paxos for each partition but the last, at once; the last partition is only read",
+                "decide: the last partition stores its writes and the commit; after a conflict, that takes two more rounds",
+                "apply: one round for each locked partition at once, which also unlocks it",
+            ],
             (false, false) => &[
                 "lock: one round of Paxos for each written partition at once, which also reads its rows",
                 "check: the partitions that are only read get no lock, and may not have changed meanwhile",
@@ -284,7 +290,6 @@ impl BoundTransaction {
                 "apply: one round for each partition at once, which also unlocks it",
             ],
         };
-        let writes_all = self.participants.iter().all(|participant| participant.is_written);
         let steps = steps.iter().filter(|step| !(writes_all && step.starts_with("check")));
         let title = format!("Transaction on {partitions} of {}", Vec::from_iter(names).join(", "));
         (title, steps.map(|step| (*step).to_owned()).collect())

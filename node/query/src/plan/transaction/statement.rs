@@ -150,7 +150,7 @@ fn check_table(table: &Table, statement: &str, position: Position) -> Result<(),
         format!("Transactions are disabled on table {name} (See transactional_mode in table options)")
     } else if table.migrating_since_epoch().is_some() {
         format!(
-            "Transactions cannot use {name} until repair has brought its earlier writes to all replicas. Try again in 20 seconds"
+            "Transactions cannot use {name} until repair has brought its earlier writes to all replicas. Try again in half a minute"
         )
     } else {
         return Ok(());

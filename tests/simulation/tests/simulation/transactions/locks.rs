@@ -333,6 +333,25 @@ fn a_decision_survives_truncate_and_drop() {
 }
 
 #[test]
+fn a_transfer_waits_until_its_coordinator_knows_of_a_truncate() {
+    let (mut script, Cast { x, y, .. }) = bank(|layout| layout, "");
+    script.intercept(move |message| match message.to == x && !message.step.is_of_paxos() {
+        true => Treatment::Hold,
+        false => Treatment::Deliver,
+    });
+    let truncate = script.begin(y, cql("TRUNCATE sim.a"));
+    script.run_for(200);
+    let transfer = script.begin(x, cql(&transfer_with(0)));
+    script.run_for(100);
+    assert_eq!(script.poll(transfer), None, "the replicas refuse the old table");
+    script.deliver_all();
+    script.release();
+    assert!(script.reply(transfer).is_success() && script.reply(truncate).is_success());
+    assert_eq!(audit(&mut script, y), Some([0, 101]));
+    script.finish();
+}
+
+#[test]
 fn a_stream_waits_for_a_committed_write_and_has_it_once() {
     let (mut script, cast) = bank(|layout| layout, "AND cdc = {'shards': 1}");
     let before_us = script.now_us();

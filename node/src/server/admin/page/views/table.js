@@ -63,7 +63,7 @@ export function tableView(keyspace, name, openConsole) {
     { title: `${keyspace}.${name}`, note: "Options at their default are left out.", load: () => definition(keyspace, name) },
     { title: "Rows", loadsOnce: true, load: async () => [await browseRows((await schemaOf(keyspace, name)).cql, openConsole)] },
     ofAllNodes("On each node", TABLE_STATS, (nodes) => onEachNode(own(nodes)), {
-      note: "Grey figures are older than the others, and may lack recent writes. Reads and writes count on the node that coordinates them. Hidden is the further disk space for Paxos, transactions and request ids.",
+      note: "Grey figures are older than the others, and may lack recent writes. Reads and writes count on the node that coordinates them. Hidden is the further disk space for Paxos, locks and request ids, without the decisions of transactions.",
       action: MEASURE_NOW,
     }),
     ofAllNodes("Compression and expiry", "reports/table_storage", (nodes) => table(STORAGE, own(nodes), "No node has this table."), {
