@@ -46,6 +46,7 @@ pub const LAYERS: &[Layer] = &[
         may_use: &["starling-shim-build"],
         never: &["tokio", "quinn", "axum", "rand"],
     },
+    Layer { package: "starling-tiers", may_use: &["starling-shim-build"], never: &["tokio", "quinn", "axum", "rand"] },
     Layer { package: "starling-columns", may_use: &[], never: IMPURE_CRATES },
     Layer { package: "starling-shim-build", may_use: &[], never: IMPURE_CRATES },
     Layer {
@@ -68,6 +69,7 @@ pub const LAYERS: &[Layer] = &[
             "starling-blob-files",
             "starling-file-index",
             "starling-splice",
+            "starling-tiers",
             "starling-model",
             "starling-planted",
             "starling-rate-limiter",
@@ -483,6 +485,7 @@ pub const UNSAFE: &[(&str, &str)] = &[
     ("storage/file_index/src/rows.rs", "docs/decisions/0025-columns.md"),
     ("storage/file_index/src/single_file.rs", "docs/decisions/0027-damaged-blocks.md"),
     ("storage/rate_limiter/src/lib.rs", "docs/decisions/0008-rate-limiter.md"),
+    ("storage/tiers/src/family.rs", "docs/decisions/0036-tiers.md"),
     ("node/allocator/src/lib.rs", "docs/decisions/0002-dependencies.md"),
     ("node/time_slice/src/linux.rs", "docs/decisions/0009-time-slices.md"),
 ];

@@ -1,6 +1,7 @@
 // Decides where the blocks and the files of rows end. It adds to the rules of boundaries.cc.
 
 #include <algorithm>
+#include <optional>
 #include <string>
 
 #include "rocksdb/flush_block_policy.h"
@@ -110,35 +111,52 @@ class RowBlocksFactory : public rocksdb::FlushBlockPolicyFactory {
 
 class RowFiles : public SstPartitioner {
  public:
-  explicit RowFiles(std::unique_ptr<SstPartitioner> usual) : usual_(std::move(usual)) {}
+  RowFiles(std::unique_ptr<SstPartitioner> usual, SharedRules rules) : usual_(std::move(usual)), rules_(std::move(rules)) {}
 
   const char* Name() const override { return usual_->Name(); }
 
   rocksdb::PartitionerResult ShouldPartition(const rocksdb::PartitionerRequest& request) override {
     const Slice &last = *request.prev_user_key, &next = *request.current_user_key;
     const bool is_gap = request.current_output_file_size >= kFileBytesBeforeGap && TokenOf(next) - TokenOf(last) >= kGapMin;
-    const bool ends = is_gap || CrossesWindow(last, next) || (file_rows >= kFileRowsMax && last != next);
+    const bool ends = CrossesBoundary(last, next) || is_gap || CrossesWindow(last, next) || (file_rows >= kFileRowsMax && last != next);
     return ends ? rocksdb::kRequired : usual_->ShouldPartition(request);
   }
 
   bool CanDoTrivialMove(const Slice& first, const Slice& last) override { return !CrossesWindow(first, last); }
 
  private:
+  // RocksDB passes every key of a compaction, in ascending order.
+  bool CrossesBoundary(const Slice& last, const Slice& next) {
+    if (!boundary_) {
+      const rust::Vec<uint8_t> key = (*rules_)->boundary_after(Bytes(last));
+      boundary_.emplace(key.begin(), key.end());
+    }
+    const bool crosses = !boundary_->empty() && next.compare(*boundary_) >= 0;
+    if (crosses) {
+      boundary_.reset();
+    }
+    return crosses;
+  }
+
   const std::unique_ptr<SstPartitioner> usual_;
+  const SharedRules rules_;
+  // The start of the next slice of the tiers, once it is looked up.
+  std::optional<std::string> boundary_;
 };
 
 class RowFilesFactory : public rocksdb::SstPartitionerFactory {
  public:
-  explicit RowFilesFactory(std::shared_ptr<SstPartitionerFactory> usual) : usual_(std::move(usual)) {}
+  RowFilesFactory(std::shared_ptr<SstPartitionerFactory> usual, SharedRules rules) : usual_(std::move(usual)), rules_(std::move(rules)) {}
 
   const char* Name() const override { return usual_->Name(); }
 
   std::unique_ptr<SstPartitioner> CreatePartitioner(const SstPartitioner::Context& context) const override {
-    return std::make_unique<RowFiles>(usual_->CreatePartitioner(context));
+    return std::make_unique<RowFiles>(usual_->CreatePartitioner(context), rules_);
   }
 
  private:
   const std::shared_ptr<SstPartitionerFactory> usual_;
+  const SharedRules rules_;
 };
 
 }  // namespace
@@ -150,10 +168,10 @@ void cut_rows(rocksdb_options_t* options, rust::Box<TableRules> rules) {
     return;
   }
   BlockBasedTableOptions blocks = *current;
-  blocks.flush_block_policy_factory = std::make_shared<RowBlocksFactory>(
-      blocks.flush_block_policy_factory, std::make_shared<rust::Box<TableRules>>(std::move(rules)));
+  const SharedRules shared = std::make_shared<rust::Box<TableRules>>(std::move(rules));
+  blocks.flush_block_policy_factory = std::make_shared<RowBlocksFactory>(blocks.flush_block_policy_factory, shared);
   options->rep.table_factory.reset(rocksdb::NewBlockBasedTableFactory(blocks));
-  options->rep.sst_partitioner_factory = std::make_shared<RowFilesFactory>(options->rep.sst_partitioner_factory);
+  options->rep.sst_partitioner_factory = std::make_shared<RowFilesFactory>(options->rep.sst_partitioner_factory, shared);
 }
 
 }  // namespace starling

@@ -46,6 +46,7 @@ mod bridge {
         type TableRules;
 
         fn rule_of(&self, key: &[u8]) -> TableRule;
+        fn boundary_after(&self, key: &[u8]) -> Vec<u8>;
         fn codec_of(&self, block: &[u8]) -> Codec;
         fn encode(&self, block: &[u8], output: &mut [u8], is_compaction: bool) -> usize;
     }
@@ -77,24 +78,39 @@ mod bridge {
     }
 }
 
-/// The rules of a store's tables by their ids. Clones share them.
+/// The rules for the blocks and files of a store's rows. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct TableRules(Arc<RwLock<BTreeMap<u32, TableRule>>>, Arc<Levels>);
+pub struct TableRules {
+    by_table: Arc<RwLock<BTreeMap<u32, TableRule>>>,
+    levels: Arc<Levels>,
+    boundaries: Arc<RwLock<Vec<Vec<u8>>>>,
+}
 
 impl TableRules {
     /// Replaces all rules. They apply to the blocks that are written from now on.
     pub fn set(&self, rules: BTreeMap<u32, TableRule>) {
-        *self.0.write() = rules;
+        *self.by_table.write() = rules;
     }
 
     /// Tells that writes depend on quick compactions for the next seconds. High levels of compression are rationed meanwhile.
     pub fn note_load(&self) {
-        self.1.note_load(Instant::now());
+        self.levels.note_load(Instant::now());
+    }
+
+    /// Sets the ascending keys before which compactions end their files.
+    pub fn set_boundaries(&self, keys: Vec<Vec<u8>>) {
+        *self.boundaries.write() = keys;
+    }
+
+    /// The first boundary above `key`; empty if there is none.
+    fn boundary_after(&self, key: &[u8]) -> Vec<u8> {
+        let boundaries = self.boundaries.read();
+        boundaries.get(boundaries.partition_point(|boundary| **boundary <= *key)).cloned().unwrap_or_default()
     }
 
     /// All rules.
     pub fn get(&self) -> BTreeMap<u32, TableRule> {
-        self.0.read().clone()
+        self.by_table.read().clone()
     }
 
     /// Makes the options of rows follow these rules, and read all blocks. It includes [`crate::limit_index`] and
@@ -111,7 +127,7 @@ impl TableRules {
     }
 
     fn rule_of(&self, key: &[u8]) -> TableRule {
-        let rule = key.first_chunk().and_then(|table| self.0.read().get(&u32::from_be_bytes(*table)).copied());
+        let rule = key.first_chunk().and_then(|table| self.by_table.read().get(&u32::from_be_bytes(*table)).copied());
         rule.unwrap_or(TableRule { codec: Codec::Level, zstandard_level: 0, block_bytes: 0, wide_block_bytes: 0 })
     }
 
@@ -131,7 +147,7 @@ impl TableRules {
 
     /// Returns the length of the output; 0 leaves the block to RocksDB.
     fn encode(&self, block: &[u8], output: &mut [u8], is_compaction: bool) -> usize {
-        let stored = self.1.with_level(self.rule_of_block(block).zstandard_level, is_compaction, |level| {
+        let stored = self.levels.with_level(self.rule_of_block(block).zstandard_level, is_compaction, |level| {
             let by_column =
                 (self.codec_of(block) == Codec::Columns).then(|| starling_columns::encode(block, level)).flatten();
             by_column.or_else(|| starling_columns::compress(block, level)).unwrap_or_default()

@@ -1,6 +1,6 @@
 //! Checks at build time that RocksDB is what the C++ shims assume, so that an upgrade fails loudly.
 //!
-//! The compiler checks the classes that the shims derive from, also in `filter_policy_internal.h` and `advanced_compression.h`. It cannot
+//! The compiler checks the classes that the shims derive from, also in the private and experimental headers. It cannot
 //! check the copied structs, the layouts of files, or the wording of errors. So those are looked up in RocksDB's sources.
 
 use std::path::{Path, PathBuf};
@@ -18,11 +18,12 @@ struct Assumption {
 const NEW_VERSION: &str =
     "RocksDB's HISTORY.md. Run `make test` and `make test-slow`, and then enter the new version in storage/shim_build";
 const BLOB_FILES: &str = "storage/blob_files/src/blobs.cc";
+const TIERS: &str = "storage/tiers/src/family.cc";
 const DAMAGED_BLOCKS: &str = "storage/src/engine/rocks/damaged_blocks.rs";
 const BLOB_FORMAT: &str = "db/blob/blob_log_format.h";
 const BLOCK_READER: &str = "table/block_based/reader_common.cc";
 
-const ASSUMPTIONS: [Assumption; 10] = [
+const ASSUMPTIONS: [Assumption; 12] = [
     Assumption { file: "include/rocksdb/version.h", text: "MAJOR 11 #define ROCKSDB_MINOR 8 #", user: NEW_VERSION },
     Assumption { file: BLOB_FORMAT, text: "BlobLogHeader { static constexpr size_t kSize = 30;", user: BLOB_FILES },
     Assumption { file: BLOB_FORMAT, text: "BlobLogFooter { static constexpr size_t kSize = 32;", user: BLOB_FILES },
@@ -38,6 +39,18 @@ const ASSUMPTIONS: [Assumption; 10] = [
         file: BLOCK_READER,
         text: "to_string(offset) + \" size \" + std::to_string(block_size) + \", block_type = \"",
         user: DAMAGED_BLOCKS,
+    },
+    // A move keeps its reservation of disk space, so Starling gives that back.
+    Assumption {
+        file: "db/db_impl/db_impl_compaction_flush.cc",
+        text: "c.reset(); bg_compaction_scheduled_--; if (bg_compaction_scheduled_ == 0) { bg_cv_.SignalAll(); } \
+               MaybeScheduleFlushOrCompaction(); return status; } InitSnapshotContext(job_context);",
+        user: TIERS,
+    },
+    Assumption {
+        file: "file/sst_file_manager_impl.cc",
+        text: "cur_compactions_reserved_size_ += size_added_by_compaction;",
+        user: TIERS,
     },
     // A spliced file only estimates its number of entries, and relies on this exception from the count.
     Assumption {

@@ -26,6 +26,7 @@ macro_rules! forward_upkeep {
             release_logs() -> Result<(), EngineError>;
             tombstone_runs() -> (usize, usize);
             compact_tombstone_run() -> Result<bool, EngineError>;
+            compact_tiers(is_enabled: &dyn Fn() -> bool, must_stop: &dyn Fn() -> bool) -> Result<bool, EngineError>;
             compact() -> Result<(), EngineError>;
             compact_range(space: engine::Space, start: &[u8], end: &[u8], deleted_bytes: u64)
                 -> Result<engine::Compacted, EngineError>;

@@ -445,6 +445,17 @@ pub trait Engine: Send + Sync {
         Ok(Compacted::All)
     }
 
+    /// Runs the compactions that the tiers of rows need, until none is due or `must_stop`. Returns whether the engine has tiers. It
+    /// has them if it is large enough and its disk has room, and then needs this call several times a second.
+    #[doc(hidden)]
+    fn compact_tiers(
+        &self,
+        _is_enabled: &dyn Fn() -> bool,
+        _must_stop: &dyn Fn() -> bool,
+    ) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     /// Sets how many bytes flushes and compactions may write per second while they keep up. 0 means any amount.
     fn limit_background_writes(&self, _bytes_per_s: u64) {}
 

@@ -18,12 +18,14 @@ mod large_values;
 mod log_release;
 mod options;
 mod orphans;
+mod pressure;
 mod range_compaction;
 mod reads;
 mod row_blocks;
 mod row_files;
 mod shape;
 mod statistics;
+mod tiers;
 mod tombstone_runs;
 mod trash;
 
@@ -131,6 +133,7 @@ pub struct RocksEngine {
     /// Number of files that were written to be ingested.
     ingested: AtomicU64,
     known_files: KnownFiles,
+    tiers: tiers::Tiers,
     tombstone_runs: tombstone_runs::TombstoneRuns,
     /// Whether flushes and compactions write [`IndexLayout::Partitioned`].
     is_partitioned: AtomicBool,
@@ -221,8 +224,6 @@ impl RocksEngine {
         let mut engine = Self::around(db, path, keys, (options, *settings), cache, background)?;
         (engine.old_files, engine.table_rules) = (old_files, table_rules);
         engine.is_partitioned = AtomicBool::new(layout == IndexLayout::Partitioned);
-        // The last run may have left ingested files.
-        drop(engine.expect_files(0));
         disk_calls::wait_for_descriptors();
         Ok(engine)
     }
@@ -251,6 +252,7 @@ impl RocksEngine {
             background,
             ingested: AtomicU64::new(0),
             known_files: KnownFiles::default(),
+            tiers: Default::default(),
             tombstone_runs: Default::default(),
             is_partitioned: false.into(),
             table_rules: Default::default(),
@@ -370,8 +372,8 @@ impl Engine for RocksEngine {
         self.check()?;
         self.background.disk.check_batch(&batch)?;
         let native = self.native_batch(&batch)?;
-        // Before it: RocksDB may hold up the write until compactions have caught up.
         self.pace_background(native.size_in_bytes());
+        self.background.delay(&batch, native.size_in_bytes());
         let options = match durability {
             Durability::Sync => &self.synced,
             Durability::NoSync => &self.unsynced,
@@ -572,6 +574,7 @@ impl Engine for RocksEngine {
         prepare_ingest = prepare_for(files: &[StagedFile]) -> Result<(), EngineError>;
         release_logs = flush_small_spaces_if_logs_are_stale() -> Result<(), EngineError>;
         compact_tombstone_run = compact_due_run() -> Result<bool, EngineError>;
+        compact_tiers = run_tiers(is_enabled: &dyn Fn() -> bool, must_stop: &dyn Fn() -> bool) -> Result<bool, EngineError>;
         range_bytes = file_bytes_in(space: Space, start: &[u8], end: &[u8]) -> u64;
         limit_background_writes = set_steady_rate(bytes_per_s: u64);
         wait_for_snapshots = wait_for_older_snapshots() -> bool;

@@ -25,6 +25,7 @@ mod rocks_store;
 mod stubs;
 mod suite;
 mod text_indexes;
+mod tiers;
 mod time_series;
 mod trees;
 mod vector_indexes;

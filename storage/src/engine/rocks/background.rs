@@ -1,14 +1,18 @@
-//! How fast flushes and compactions write: evenly and gently as long as they keep up, without a limit while they do not.
+//! Applies the limits that follow from the [backlog](super::pressure): that of flushes and compactions, and that of writers.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rocksdb::{Options, properties};
 use starling_rate_limiter::RateLimiter;
 
 use super::RocksEngine;
 use super::disk_use::DiskUse;
+use super::options::{MEMTABLES, memtable_bytes};
+use super::pressure::Backlog;
 use super::trash::Trash;
-use crate::engine::{EngineError, Space};
+use crate::engine::{Batch, BatchOperation, EngineError, Space};
 
 /// The default rate of flushes and compactions while they keep up, in bytes per second. Bursts would delay the syncs of the
 /// commit log. Sensible: 30 to 100 MiB/s.
@@ -21,39 +25,25 @@ const REFILL_US: i64 = 2_000;
 const FLUSHES_PER_COMPACTION: i32 = 10;
 /// How much is written by requests between two looks at the backlog, in bytes. 1 to 8 MiB.
 const BYTES_PER_LOOK: u64 = 1 << 20;
+/// A writer sleeps only if it is this far ahead of its limit.
+const AHEAD_MIN: Duration = Duration::from_millis(1);
+/// No write sleeps for longer, even if it is very large.
+const AHEAD_MAX: Duration = Duration::from_secs(1);
 
-/// What flushes and compactions still have to do.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Backlog {
-    /// Most memtables of a space that wait for a flush, or have one.
-    memtables: u64,
-    /// Most files of a space that were flushed and not yet compacted, without the extra files that its shape allows.
-    flushed_files: u64,
-    /// Estimated size of what has to be compacted, in bytes.
-    compaction_bytes: u64,
-    /// Whether the garbage in blob files grows faster than it is collected.
-    has_much_garbage: bool,
-}
-
-impl Backlog {
-    /// Well before RocksDB holds up writes: at 3 memtables, 20 files or 64 GiB. A compaction begins at 4 files, so one that was behind
-    /// has caught up only below that.
-    fn is_behind(self, was_behind: bool) -> bool {
-        let files_max = if was_behind { 4 } else { 7 };
-        self.memtables >= 2
-            || self.flushed_files >= files_max
-            || self.compaction_bytes >= 8 << 30
-            || self.has_much_garbage
-    }
-}
-
-/// The limit of a store, and when to look at it again.
+/// The limits of a store, and when to look at them again.
 pub(super) struct BackgroundWrites {
     limiter: RateLimiter,
     pub(super) trash: Trash,
     pub(super) disk: DiskUse,
     unseen_bytes: AtomicU64,
     steady_bytes_per_s: AtomicI64,
+    /// The limit of writers; 0 for none.
+    pub(super) writers_bytes_per_s: AtomicU64,
+    /// The time at which the limit allows all writes so far.
+    allowed_at: Mutex<Instant>,
+    pub(super) delayed_us: AtomicU64,
+    /// For each space, how many of its files in level 0 may be ingested files.
+    pub(super) ingested_files: [AtomicU64; Space::ALL.len()],
 }
 
 impl BackgroundWrites {
@@ -66,6 +56,11 @@ impl BackgroundWrites {
             disk: DiskUse::unlimited(),
             unseen_bytes: AtomicU64::new(0),
             steady_bytes_per_s: AtomicI64::new(STEADY_BYTES_PER_S),
+            writers_bytes_per_s: AtomicU64::new(0),
+            allowed_at: Mutex::new(Instant::now()),
+            delayed_us: AtomicU64::new(0),
+            // The last run may have left any number of them.
+            ingested_files: Space::ALL.map(|_| AtomicU64::new(u64::MAX)),
         })
     }
 
@@ -90,11 +85,33 @@ impl BackgroundWrites {
     }
 
     fn follow(&self, backlog: Backlog) {
-        let was_behind = self.limiter.bytes_per_s() == UNLIMITED_BYTES_PER_S;
-        let steady = self.steady_bytes_per_s.load(Ordering::Relaxed);
-        let limit = if backlog.is_behind(was_behind) { UNLIMITED_BYTES_PER_S } else { steady };
+        let limit = backlog.background_limit(self.steady_bytes_per_s.load(Ordering::Relaxed).unsigned_abs());
+        let limit = limit
+            .and_then(|limit| i64::try_from(limit).ok())
+            .map_or(UNLIMITED_BYTES_PER_S, |limit| limit.min(UNLIMITED_BYTES_PER_S));
         if self.limiter.bytes_per_s() != limit {
             self.limiter.set_bytes_per_s(limit);
+        }
+        self.writers_bytes_per_s.store(backlog.writers_limit(self.disk.can_compact()).unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Sleeps for as long as the writers' limit demands for this batch. Metadata never waits.
+    pub(super) fn delay(&self, batch: &Batch, size_bytes: usize) {
+        let bytes_per_s = self.writers_bytes_per_s.load(Ordering::Relaxed);
+        let is_metadata = |operation: &BatchOperation| {
+            matches!(operation, BatchOperation::Put(Space::Meta, ..) | BatchOperation::Delete(Space::Meta, _))
+        };
+        if bytes_per_s == 0 || batch.operations().iter().all(is_metadata) {
+            return;
+        }
+        let (now, mut allowed_at) = (Instant::now(), self.allowed_at.lock());
+        let cost = Duration::from_secs_f64(size_bytes as f64 / bytes_per_s as f64);
+        *allowed_at = (now.max(*allowed_at) + cost).min(now + AHEAD_MAX);
+        let delay = *allowed_at - now;
+        drop(allowed_at);
+        if delay >= AHEAD_MIN {
+            self.delayed_us.fetch_add(delay.as_micros() as u64, Ordering::Relaxed);
+            std::thread::sleep(delay);
         }
     }
 }
@@ -117,20 +134,40 @@ impl RocksEngine {
         self.background.follow(self.backlog());
     }
 
-    fn backlog(&self) -> Backlog {
-        let most = |property: &properties::PropName| self.values_of(property).max().unwrap_or(0);
-        let extra = Space::ALL.map(|space| self.background.disk.shape.extra_flushed_files(space, &self.settings));
-        let property = properties::num_files_at_level(0);
-        let flushed = self
-            .values_of(&property)
-            .zip(extra.into_iter().chain([0]))
-            .map(|(files, extra)| files.saturating_sub(extra));
-        Backlog {
-            memtables: most(properties::NUM_IMMUTABLE_MEM_TABLE),
-            flushed_files: flushed.max().unwrap_or(0),
-            compaction_bytes: self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
-            has_much_garbage: self.separation.is_behind.load(Ordering::Relaxed),
+    /// Lifts the writers' limit once the backlog has shrunk, even if nothing is written.
+    pub(super) fn review_writers_limit(&self) {
+        if self.background.writers_bytes_per_s.load(Ordering::Relaxed) > 0 {
+            self.background.follow(self.backlog());
         }
+    }
+
+    fn backlog(&self) -> Backlog {
+        let memtables = Vec::from_iter(self.values_of(properties::NUM_IMMUTABLE_MEM_TABLE));
+        let mut backlog = Backlog {
+            memtables: memtables.iter().copied().max().unwrap_or(0),
+            last_room_bytes: (memtables.get(Space::Rows.index()) >= Some(&(MEMTABLES - 1)))
+                .then(|| self.memtable_room_bytes()),
+            level_bytes: self.pending_compaction_bytes().0,
+            tier_debt: self.tiers.backlog.lock().map_or(0.0, |(_, debt)| debt),
+            has_much_garbage: self.separation.is_behind.load(Ordering::Relaxed),
+            ..Backlog::default()
+        };
+        // The family of large values comes after the spaces.
+        for (index, files) in self.values_of(&properties::num_files_at_level(0)).enumerate() {
+            let (shape, ingested) = (self.background.disk.shape, self.background.ingested_files.get(index));
+            let extra = Space::ALL.get(index).map_or(0, |space| shape.extra_flushed_files(*space, &self.settings));
+            let ingested = ingested.map_or(0, |ingested| ingested.fetch_min(files, Ordering::Relaxed));
+            backlog.flushed_files = backlog.flushed_files.max(files.saturating_sub(extra));
+            backlog.written_files = backlog.written_files.max(files.saturating_sub(extra).saturating_sub(ingested));
+        }
+        backlog
+    }
+
+    /// How much more the present memtable of rows takes, in bytes.
+    fn memtable_room_bytes(&self) -> u64 {
+        let size_bytes = self.background.disk.shape.memtable_bytes(memtable_bytes(Space::Rows, &self.settings)) as u64;
+        let used_bytes = self.values_of(properties::CUR_SIZE_ACTIVE_MEM_TABLE).nth(Space::Rows.index());
+        size_bytes.saturating_sub(used_bytes.unwrap_or(0))
     }
 }
 
@@ -138,41 +175,38 @@ impl RocksEngine {
 mod tests {
     use bytes::Bytes;
 
-    use super::{BYTES_PER_LOOK, Backlog, RocksEngine, STEADY_BYTES_PER_S};
+    use super::{BYTES_PER_LOOK, RocksEngine, STEADY_BYTES_PER_S};
     use crate::engine::rocks::RocksSettings;
     use crate::engine::{Batch, Durability, Engine, Space};
 
     #[test]
-    fn the_limit_comes_back_once_no_compaction_is_due() {
-        let mut is_behind = false;
-        for (flushed_files, expected) in [(6, false), (7, true), (4, true), (3, false), (4, false)] {
-            is_behind = Backlog { flushed_files, ..Backlog::default() }.is_behind(is_behind);
-            assert_eq!(is_behind, expected, "{flushed_files} files");
-        }
-    }
-
-    #[test]
-    fn the_limit_is_lifted_while_flushed_files_pile_up() {
+    fn flushed_files_that_pile_up_lift_the_limit_and_slow_writers_down_without_a_stop() {
         let folder = tempfile::tempdir().expect("folder");
         let engine = RocksEngine::open(folder.path(), &RocksSettings::default()).expect("store");
         let rows = engine.family(Space::Rows).expect("rows");
-        let write_much = || {
+        let write = |size_bytes: usize| {
             let mut batch = Batch::default();
-            batch.put(Space::Rows, Bytes::from_static(b"key"), Bytes::from(vec![7; BYTES_PER_LOOK as usize]));
+            batch.put(Space::Rows, Bytes::from_static(b"key"), Bytes::from(vec![7; size_bytes]));
             engine.write(batch, Durability::NoSync).expect("write");
         };
+        let write_much = || write(BYTES_PER_LOOK as usize);
         let limit = || engine.stats().expect("figures").background_write_limit_bytes_per_s;
         write_much();
         assert_eq!(limit(), STEADY_BYTES_PER_S as u64);
         engine.db.set_options_cf(rows, &[("disable_auto_compactions", "true")]).expect("options");
-        for _ in 0..8 {
-            write_much();
+        for _ in 0..40 {
+            write(1);
             engine.flush().expect("flush");
         }
         write_much();
-        assert_eq!(limit(), 0, "none");
+        let stats = engine.stats().expect("figures");
+        assert_eq!((limit(), stats.delayed_write_rate_bytes, stats.is_write_stopped), (0, 1 << 20, false));
+        assert!(stats.stalled_us > 0);
         engine.compact().expect("compaction");
         write_much();
-        assert_eq!(limit(), STEADY_BYTES_PER_S as u64);
+        assert_eq!(
+            (limit(), engine.stats().expect("figures").delayed_write_rate_bytes),
+            (STEADY_BYTES_PER_S as u64, 0)
+        );
     }
 }

@@ -12,7 +12,7 @@ use rocksdb::{
 use starling_blob_files::{BLOB_FAMILY, Database};
 use starling_encryption::{Remote, remote_environment};
 
-use super::errors::blob_error;
+use super::errors::shim_error;
 use super::index_layout::IndexLayout;
 use super::large_values::stored_family;
 use super::{
@@ -145,7 +145,7 @@ pub(super) fn sorted_files(RocksEngine { db, separation, .. }: &RocksEngine) -> 
         .map(|file| file.name.trim_start_matches('/').to_owned());
     files.extend(keys.map(|name| SortedFile { name, space: Space::Rows, opened_for: separation.columns.bounds() }));
     let Some(family) = db.blob_family() else { return Ok(files) };
-    let tables = family.files_of_prefixes().map_err(|error| blob_error(&error))?;
+    let tables = family.files_of_prefixes().map_err(|error| shim_error(&error))?;
     files.extend(family.blob_files().iter().map(|file| {
         let prefixes = || {
             tables.iter().filter(|table| (table.first..=table.last).contains(&file.number)).map(|table| &table.prefix)

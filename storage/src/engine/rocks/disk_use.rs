@@ -5,8 +5,7 @@
 //! has flushed; it checks that every 5 seconds. So compactions are admitted here only if their output fits.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rocksdb::statistics::Ticker;
@@ -26,41 +25,6 @@ const METADATA_BYTES: u64 = 4 << 20;
 const LARGE_BATCH_BYTES: usize = 256 << 10;
 /// Obsolete files are deleted at once while less than this is spare, in bytes.
 const TRASH_SPARE_BYTES: u64 = 2 * super::trash::BYTES_MAX;
-/// Number of files in L0 from which RocksDB is about to stall writes.
-const NEAR_STALL_FILES: u64 = 16;
-/// The same for the backlog of compactions, in bytes.
-pub(super) const NEAR_STALL_BYTES: u64 = 48 << 30;
-/// Number of ingested files that L0 may have besides. They seldom overlap each other, so a lookup skips nearly all of them.
-pub(super) const INGESTED_FILES_MAX: u64 = 96;
-
-/// Stalls stay postponed for so long after an ingestion. A change of RocksDB's options takes up to half a second on busy cores.
-const POSTPONED_FOR: Duration = Duration::from_secs(60);
-
-/// When RocksDB slows and stops writes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stalls {
-    Usual,
-    /// Later, because L0 has ingested files.
-    Postponed,
-    Never,
-}
-
-impl Stalls {
-    fn options(self) -> [(&'static str, String); 4] {
-        let (extra_files, gib) = match self {
-            Stalls::Usual => (0, 1 << 30),
-            Stalls::Postponed => (INGESTED_FILES_MAX, 1 << 30),
-            Stalls::Never => (1_000_000, 0),
-        };
-        let limits = [
-            ("level0_slowdown_writes_trigger", 20 + extra_files),
-            ("level0_stop_writes_trigger", 36 + extra_files),
-            ("soft_pending_compaction_bytes_limit", 64 * gib),
-            ("hard_pending_compaction_bytes_limit", 256 * gib),
-        ];
-        limits.map(|(name, limit)| (name, limit.to_string()))
-    }
-}
 
 /// The state of a store's use of its disk.
 pub(super) struct DiskUse {
@@ -71,10 +35,8 @@ pub(super) struct DiskUse {
     room_bytes: AtomicU64,
     /// Number of operations that failed for lack of space since RocksDB last accepted a write.
     full_errors: AtomicU64,
-    /// `None` after a change that has failed, and may have taken effect in part.
-    stalls: Mutex<Option<Stalls>>,
-    /// When files were last expected.
-    expected_at: Mutex<Option<Instant>>,
+    /// Whether the disk has room for the compactions that are due.
+    can_compact: AtomicBool,
 }
 
 /// A compaction may start if all sorted files, a copy of its inputs and `kept_bytes` fit into `capacity_bytes`.
@@ -93,8 +55,7 @@ impl DiskUse {
             spare_bytes: AtomicU64::new(u64::MAX),
             room_bytes: AtomicU64::new(u64::MAX),
             full_errors: AtomicU64::new(0),
-            stalls: Mutex::new(Some(Stalls::Usual)),
-            expected_at: Mutex::default(),
+            can_compact: AtomicBool::new(true),
         }
     }
 
@@ -125,6 +86,10 @@ impl DiskUse {
     /// The space that a compaction may fill, in bytes.
     pub(super) fn room_bytes(&self) -> u64 {
         self.room_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn can_compact(&self) -> bool {
+        self.can_compact.load(Ordering::Relaxed)
     }
 
     /// Whether obsolete files have to be deleted at once.
@@ -186,7 +151,9 @@ impl RocksEngine {
         if disk.is_tight() {
             files.hurry();
         }
-        self.lift_stalls(is_low || limit.free_bytes.saturating_sub(limit.kept_bytes) < needs.working_bytes);
+        let has_room = limit.free_bytes.saturating_sub(limit.kept_bytes) >= needs.working_bytes;
+        disk.can_compact.store(has_room && !is_low, Ordering::Relaxed);
+        self.review_writers_limit();
     }
 
     /// Runs a manual compaction whose inputs contain up to `deleted_bytes` that it will not write again.
@@ -236,58 +203,6 @@ impl RocksEngine {
         let levels = &space.level_bytes;
         let top_bytes = levels.first()? + levels.get(space.base_level).unwrap_or(&0);
         Some(top_bytes.max(levels.iter().sum::<u64>().min(self.background.disk.shape.compaction_bytes())))
-    }
-
-    /// A write stall waits for a compaction. Without room for that compaction it would block the deletions that make
-    /// room, so stalls are lifted while space is short.
-    fn lift_stalls(&self, is_short: bool) {
-        // An ingestion is running, and the next call comes soon.
-        let Some(mut stalls) = self.background.disk.stalls.try_lock() else { return };
-        let has_many_files = || self.most_flushed_files() >= NEAR_STALL_FILES;
-        if is_short
-            && (has_many_files() || self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES) >= NEAR_STALL_BYTES)
-        {
-            self.set_stalls(&mut stalls, Stalls::Never);
-        } else if *stalls != Some(Stalls::Usual) {
-            let is_ingesting = self.background.disk.expected_at.lock().is_some_and(|at| at.elapsed() < POSTPONED_FOR);
-            self.set_stalls(
-                &mut stalls,
-                if is_ingesting || has_many_files() { Stalls::Postponed } else { Stalls::Usual },
-            );
-        }
-    }
-
-    /// Keeps so many further files in L0 from stalling writes. Hold the result until they are ingested.
-    pub(super) fn expect_files(&self, count: usize) -> impl Sized {
-        let mut stalls = self.background.disk.stalls.lock();
-        if count > 0 {
-            *self.background.disk.expected_at.lock() = Some(Instant::now());
-        }
-        if *stalls != Some(Stalls::Never) && self.most_flushed_files() + count as u64 >= NEAR_STALL_FILES {
-            self.set_stalls(&mut stalls, Stalls::Postponed);
-        }
-        stalls
-    }
-
-    /// The number of files in the fullest L0.
-    pub(super) fn most_flushed_files(&self) -> u64 {
-        self.values_of(&properties::num_files_at_level(0)).max().unwrap_or(0)
-    }
-
-    fn set_stalls(&self, stalls: &mut Option<Stalls>, wanted: Stalls) {
-        if stalls.replace(wanted) == Some(wanted) {
-            return;
-        }
-        let options = wanted.options();
-        for family in self.families() {
-            if self
-                .db
-                .set_options_cf(&family, &options.each_ref().map(|(name, limit)| (*name, limit.as_str())))
-                .is_err()
-            {
-                *stalls = None;
-            }
-        }
     }
 }
 

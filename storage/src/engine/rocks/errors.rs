@@ -74,10 +74,13 @@ fn log_damaged_block(message: &str) {
     }
 }
 
-/// The error of an operation on blob files.
-pub(super) fn blob_error(error: &starling_blob_files::Error) -> EngineError {
+/// The error of a call through one of the C++ shims.
+pub(super) fn shim_error(error: &starling_blob_files::Error) -> EngineError {
     match error.to_string() {
-        message if message.starts_with("Corruption") => EngineError::Corrupt(message),
+        message if message.starts_with("Corruption") => {
+            log_damaged_block(&message);
+            EngineError::Corrupt(message)
+        }
         message if is_full(&message) => EngineError::Full(message),
         message => EngineError::Io(message),
     }

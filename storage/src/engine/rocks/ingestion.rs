@@ -20,8 +20,6 @@ pub(super) const INGESTED: &str = "ingest-";
 const INGESTED_BYTES_MIN: usize = 4 << 20;
 /// A smaller memtable is not flushed ahead of an ingestion, in bytes.
 const FLUSHED_BYTES_MIN: u64 = 2 << 20;
-/// Number of files that flushes may add to level 0 between the preparation of an ingestion and the ingestion.
-const FLUSHES_MEANWHILE: usize = 2;
 
 impl RocksEngine {
     /// Gets entries ready: many are written to a file.
@@ -42,13 +40,6 @@ impl RocksEngine {
 
     /// Does the slow parts of an ingestion ahead of it, because its caller holds up all writes.
     pub(super) fn prepare_for(&self, files: &[StagedFile]) -> Result<(), EngineError> {
-        self.flush_spaces_of(files)?;
-        drop(self.expect_files(files.len() + FLUSHES_MEANWHILE));
-        Ok(())
-    }
-
-    /// Writes out the memtables of the spaces that files are for.
-    fn flush_spaces_of(&self, files: &[StagedFile]) -> Result<(), EngineError> {
         self.check()?;
         // RocksDB writes out what the memtable has of the same keys before it takes files, and holds up writes meanwhile. Little
         // is left for then.
@@ -67,7 +58,6 @@ impl RocksEngine {
     pub(super) fn ingest_files(&self, files: &[StagedFile]) -> Result<(), EngineError> {
         self.check()?;
         self.pace_background(files.len() * INGESTED_BYTES_MIN);
-        let _stalls = self.expect_files(files.len());
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
         // Otherwise any open snapshot gives the files a sequence number, and RocksDB rewrites the last level's files to remove it.
@@ -75,7 +65,14 @@ impl RocksEngine {
         for space in Space::ALL {
             let paths: Vec<&Path> = files.iter().filter(|file| file.space == space).map(|file| &*file.path).collect();
             if !paths.is_empty() {
-                self.stop_on(self.db.ingest_external_file_cf_opts(self.family(space)?, &options, paths))?;
+                let (family, count) = (self.family(space)?, paths.len() as u64);
+                self.stop_on(self.db.ingest_external_file_cf_opts(family, &options, paths))?;
+                let add = |files: u64| Some(files.saturating_add(count));
+                _ = self.background.ingested_files[space.index()].fetch_update(
+                    Ordering::Relaxed,
+                    Ordering::Relaxed,
+                    add,
+                );
             }
         }
         Ok(())
@@ -116,7 +113,8 @@ mod tests {
         let open =
             || RocksEngine::open_on(volume, directory.path(), &RocksSettings::default(), &Default::default()).unwrap();
         let is_stalled = |engine: &RocksEngine| {
-            engine.shared(properties::IS_WRITE_STOPPED) + engine.shared(properties::ACTUAL_DELAYED_WRITE_RATE) > 0
+            engine.pace_background(INGESTED_BYTES_MIN);
+            engine.stats().is_some_and(|stats| stats.is_write_stopped || stats.delayed_write_rate_bytes > 0)
         };
         let engine = open();
         for _ in 0..10 {
@@ -133,26 +131,5 @@ mod tests {
         );
         engine.compact().unwrap();
         assert!(engine.room() > 0);
-    }
-
-    /// RocksDB writes a new file of options at each change of its options.
-    #[test]
-    fn a_prepared_ingestion_changes_no_options() {
-        let directory = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
-        let options_files = || {
-            let names = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name());
-            BTreeSet::from_iter(names.filter(|name| name.to_string_lossy().starts_with("OPTIONS")))
-        };
-        let file = |_| engine.write_file(Space::Rows, &[("key".into(), "value".into())], usize::MAX).unwrap();
-        let files = Vec::from_iter((0..20).map(file));
-        engine.prepare_ingest(&files).unwrap();
-        let prepared = options_files();
-        engine.limit_disk_use(
-            DiskLimit { free_bytes: 1 << 40, spare_bytes: 1 << 40, kept_bytes: 0 },
-            &engine.disk_needs(),
-        );
-        engine.ingest(files).unwrap();
-        assert_eq!(options_files(), prepared);
     }
 }

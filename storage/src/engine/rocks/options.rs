@@ -24,6 +24,8 @@ const HASH_INDEX_RATIO: f64 = 0.75;
 /// Size of a memtable's Bloom filter, as a part of the memtable. It spares most lookups the search of memtables that do not have
 /// their key. 0 to 0.25.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.02;
+/// Number of memtables of a space. RocksDB stops writes while all of them are full.
+pub(super) const MEMTABLES: u64 = 3;
 /// Memtable size of the small spaces, in bytes.
 const SMALL_WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// The memtables of headers and trees grow with those of rows, at this fraction.
@@ -214,7 +216,12 @@ fn complete(
         starling_file_index::skip_incompressible(&mut options);
     }
     options.set_write_buffer_size(memtable_bytes(space, settings));
-    options.set_max_write_buffer_number(3);
+    options.set_max_write_buffer_number(MEMTABLES as i32);
+    // RocksDB never reaches these limits. `pressure.rs` slows writers down instead, and does not stop them.
+    options.set_level_zero_slowdown_writes_trigger(1 << 20);
+    options.set_level_zero_stop_writes_trigger(1 << 20);
+    options.set_soft_pending_compaction_bytes_limit(usize::MAX >> 8);
+    options.set_hard_pending_compaction_bytes_limit(usize::MAX >> 8);
     options.set_max_successive_merges(settings.successive_merges_max);
     if space == Space::Indexes {
         options.set_max_write_buffer_number(2);

@@ -8,7 +8,6 @@ use rocksdb::{DBRawIterator, ReadTier, properties};
 use starling_encryption::{DecryptedFile, EncryptedFile, Remote};
 use starling_splice::{Cut, FileBounds, Finished};
 
-use super::disk_use::{INGESTED_FILES_MAX, NEAR_STALL_BYTES};
 use super::file_writer::Factory;
 use super::{RocksEngine, engine_error, read_options};
 use crate::engine::row_files::{FileFactory, RemoteFiles, RowFiles, file_error};
@@ -22,10 +21,18 @@ const LARGE_SHARE: u64 = 32;
 const SYNCED_BYTES: u64 = 2 << 20;
 /// Writes wait while files are ingested.
 const FILES_AT_ONCE: u64 = 14;
+/// Further files wait while level 0 has so many files, or while compactions are behind by so many bytes.
+const FLUSHED_FILES_MAX: u64 = 96;
+const PENDING_BYTES_MAX: u64 = 24 << 30;
 /// A cursor takes so many steps towards a key before it seeks.
 const STEPS_MAX: usize = 8;
 
 impl RocksEngine {
+    /// The number of files in the fullest level 0.
+    pub(super) fn most_flushed_files(&self) -> u64 {
+        self.values_of(&properties::num_files_at_level(0)).max().unwrap_or(0)
+    }
+
     fn rows_in(&self, tier: ReadTier, start: &[u8], end: &[u8]) -> Result<DBRawIterator<'_>, EngineError> {
         let mut options = read_options(tier);
         options.fill_cache(false);
@@ -103,9 +110,10 @@ impl RowFiles for RocksEngine {
 
     /// A file that overlaps recent writes lands in level 0.
     fn room(&self) -> usize {
-        let is_behind = self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES) >= NEAR_STALL_BYTES / 2;
+        let (level_bytes, tier_bytes) = self.pending_compaction_bytes();
+        let is_behind = level_bytes + tier_bytes >= PENDING_BYTES_MAX;
         let room =
-            if is_behind { 0 } else { INGESTED_FILES_MAX.saturating_sub(self.most_flushed_files()).min(FILES_AT_ONCE) };
+            if is_behind { 0 } else { FLUSHED_FILES_MAX.saturating_sub(self.most_flushed_files()).min(FILES_AT_ONCE) };
         if room == 0 {
             self.background.hurry();
             self.table_rules.note_load();

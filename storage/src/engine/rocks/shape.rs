@@ -74,15 +74,24 @@ impl Shape {
         if self.is_large && has_small_files { LEVEL_UNITS } else { 0 }
     }
 
+    /// Level 0 is compacted when it has so many files.
+    pub(super) fn flushed_files(self, space: Space, settings: &RocksSettings) -> u64 {
+        LEVEL_UNITS + self.extra_flushed_files(space, settings)
+    }
+
+    /// The size of that many memtables of rows.
+    pub(super) fn flushed_bytes(self, settings: &RocksSettings) -> u64 {
+        self.flushed_files(Space::Rows, settings) * self.memtable_bytes(settings.write_buffer_bytes) as u64
+    }
+
     /// Each compaction of level 0 rewrites the level below it, so both have about the same size.
     pub(super) fn first_level_bytes(self, space: Space, settings: &RocksSettings) -> u64 {
         let flushed_bytes = self.memtable_bytes(memtable_bytes(space, settings).max(FILE_BYTES as usize)) as u64;
-        (LEVEL_UNITS + self.extra_flushed_files(space, settings)) * flushed_bytes
+        self.flushed_files(space, settings) * flushed_bytes
     }
 
     pub(super) fn apply_to_space(self, options: &mut Options, space: Space, settings: &RocksSettings) {
-        let (memtable_bytes, flushed_files) =
-            (memtable_bytes(space, settings), LEVEL_UNITS + self.extra_flushed_files(space, settings));
+        let (memtable_bytes, flushed_files) = (memtable_bytes(space, settings), self.flushed_files(space, settings));
         options.set_level_zero_file_num_compaction_trigger(flushed_files as i32);
         options.set_write_buffer_size(self.memtable_bytes(memtable_bytes));
         options.set_target_file_size_base(self.file_bytes());

@@ -1,5 +1,7 @@
 //! Gathers RocksDB's counters and properties.
 
+use std::sync::atomic::Ordering;
+
 use rocksdb::properties;
 use rocksdb::statistics::Ticker;
 
@@ -13,15 +15,17 @@ impl RocksEngine {
     pub(super) fn statistics(&self) -> EngineStats {
         let ticker = |ticker| self.options.get_ticker_count(ticker);
         let files_at = |level| self.sum_of(&properties::num_files_at_level(level));
+        let (level_bytes, tier_bytes) = self.pending_compaction_bytes();
         EngineStats {
             memtable_bytes: self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES),
             memtables_waiting: self.sum_of(properties::NUM_IMMUTABLE_MEM_TABLE),
             flushes_running: self.shared(properties::NUM_RUNNING_FLUSHES),
-            compactions_running: self.shared(properties::NUM_RUNNING_COMPACTIONS),
-            compaction_pending_bytes: self.sum_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
+            compactions_running: self.shared(properties::NUM_RUNNING_COMPACTIONS)
+                + self.tiers.running.load(Ordering::Relaxed),
+            compaction_pending_bytes: level_bytes + tier_bytes,
             is_write_stopped: self.shared(properties::IS_WRITE_STOPPED) > 0,
-            delayed_write_rate_bytes: self.shared(properties::ACTUAL_DELAYED_WRITE_RATE),
-            stalled_us: ticker(Ticker::StallMicros),
+            delayed_write_rate_bytes: self.background.writers_bytes_per_s.load(Ordering::Relaxed),
+            stalled_us: ticker(Ticker::StallMicros) + self.background.delayed_us.load(Ordering::Relaxed),
             background_write_limit_bytes_per_s: self.background.limit_bytes_per_s(),
             background_errors: self.background_errors().saturating_sub(self.compactions_postponed()),
             compactions_postponed: self.compactions_postponed(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Moved;
 use crate::engine::rocks::RocksEngine;
-use crate::engine::rocks::errors::blob_error;
+use crate::engine::rocks::errors::shim_error;
 use crate::engine::{EngineError, Space};
 
 type KeyRange = (Space, Vec<u8>, Vec<u8>);
@@ -35,7 +35,7 @@ impl RocksEngine {
         let (mut shared, mut copied_bytes) = (BTreeSet::new(), 0);
         for file in family.blob_files().iter().filter(|file| file.garbage_bytes > 0) {
             for (_, start, end) in self.with_separate_parts(deleted) {
-                if family.has_keys_in(file, start, end).map_err(|error| blob_error(&error))?
+                if family.has_keys_in(file, start, end).map_err(|error| shim_error(&error))?
                     && shared.insert(file.number)
                 {
                     copied_bytes += file.live_bytes;

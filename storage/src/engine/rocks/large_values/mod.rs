@@ -36,7 +36,7 @@ use starling_model::model::{TableId, TableRef};
 pub(super) use cursor::BothParts;
 pub(super) use moving::Moved;
 
-use super::errors::{blob_error, engine_error};
+use super::errors::{engine_error, shim_error};
 use super::options::blob_family_options;
 use super::shape::Shape;
 use super::{RocksEngine, RocksSettings};
@@ -122,7 +122,7 @@ impl LargeValues for RocksEngine {
         let prefix = [table.id.0.to_be_bytes(), table.incarnation.to_be_bytes()].concat();
         let Some(family) = self.separate_family(Space::Rows, &prefix) else { return Ok(0) };
         let sizes = self.file_sizes();
-        let count = || family.blob_bytes_of(&prefix, &key::incarnation_end(table)).map_err(|error| blob_error(&error));
+        let count = || family.blob_bytes_of(&prefix, &key::incarnation_end(table)).map_err(|error| shim_error(&error));
         sizes.blob_bytes_by_table.lock().entry(table).or_insert_with(count).clone()
     }
 

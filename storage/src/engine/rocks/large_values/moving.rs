@@ -9,7 +9,7 @@ use starling_model::key::successor;
 
 use crate::engine::EngineError;
 use crate::engine::rocks::RocksEngine;
-use crate::engine::rocks::errors::{blob_error, engine_error};
+use crate::engine::rocks::errors::{engine_error, shim_error};
 
 /// The keys of one blob file may be in all sorted files, which a pass then rewrites. So a pass empties this fraction of the blob files, if
 /// the disk has room for their blobs.
@@ -143,7 +143,7 @@ impl RocksEngine {
         let ends = sorted.filter(|file| file.column_family_name == BLOB_FAMILY).filter_map(|file| file.end_key);
         let ends: BTreeSet<Vec<u8>> = ends.filter(|end| *end >= pass.next_key).collect();
         let Some(last) = ends.iter().take(STEP_FILES).next_back() else { return Ok((Vec::new(), true)) };
-        let mut blobs = family.blobs((&pass.next_key, last), &pass.files).map_err(|error| blob_error(&error))?;
+        let mut blobs = family.blobs((&pass.next_key, last), &pass.files).map_err(|error| shim_error(&error))?;
         blobs.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         let mut size_bytes = 0;
         let full_at = blobs.iter().position(|blob| {
@@ -164,6 +164,6 @@ impl RocksEngine {
     ) -> Result<bool, EngineError> {
         self.check()?;
         self.check_space()?;
-        family.compact(keys, moved).map_err(|error| blob_error(&error))
+        family.compact(keys, moved).map_err(|error| shim_error(&error))
     }
 }
