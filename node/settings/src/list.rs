@@ -335,7 +335,7 @@ settings! {
     /// compactions need it ([disk space](disk-space.md)); with 0B, writes go on until the disk is full.
     min_free_space_per_drive: Size = mib(64);
 
-    /// Amount that flushes and compactions write per second while they keep up. The limit is lifted while they are
+    /// Amount that flushes and compactions write per second while they keep up. The limit rises while they are
     /// behind. `0B` means no limit.
     compaction_throughput: Size = mib(50), scope Node at 2;
 
@@ -364,6 +364,12 @@ settings! {
     /// Whether `admin_port` also listens on 127.0.0.1 if `admin_address` is one other address of the machine. Local requests then
     /// need a [login](security.md#the-admin-api) to change anything.
     admin_on_loopback: bool = false;
+
+    /// Whether a large store uses [tiers](disk-space.md#tiers), which halve its disk writes and need more space.
+    compaction_tiers_enabled: bool = true, scope Node;
+
+    /// Whether streaming, restores, repair, index builds and compactions [slow down](membership.md#the-speed-of-streaming) while requests wait.
+    background_work_yields: bool = true, scope Node;
 }
 
 settings! {

@@ -35,7 +35,7 @@ const SECTIONS: [(&str, &str); 9] = [
     ("Disk", "data_file commit boot_id concurrent_reads compaction purge auto_snapshot snapshot_ cdc_ min_free"),
     ("Memory", "memory block_cache row_cache memtable prepared"),
     ("Timeouts and limits of requests", "native_transport read_ range_ write_ max_mutation batch unlogged"),
-    ("Hints, repair and streaming", "hinted max_hint anti_entropy streaming scrub"),
+    ("Hints, repair and streaming", "hinted max_hint background anti_entropy streaming scrub"),
     ("Diagnosis", "slow tombstone partition_size otlp log_format"),
 ];
 

@@ -9,6 +9,7 @@ use starling_assembly::background::{NodeJob, Pace, Pacer, Step};
 use starling_query::system::{Fact, ReportRow};
 use starling_storage::store::{Refusal, StoreError};
 
+use super::headroom::{Headroom, Yielding};
 use crate::server::machine::process::background::BackgroundThread;
 use crate::server::machine::process::{clock, time_slices};
 
@@ -67,15 +68,19 @@ pub enum Priority {
 pub struct JobSpec {
     pub name: &'static str,
     pub priority: Priority,
-    /// Computes the current pace.
+    /// Computes the pace while requests do not wait.
     pub pace: fn(&Node) -> Pace,
+    pub yielding: Yielding,
     /// Set if the node's pure code runs the job, and can wake it.
     pub node_job: Option<NodeJob>,
 }
 
 /// The status of each job, once the jobs have started.
 #[derive(Default)]
-pub struct JobBoard(OnceLock<Vec<(JobSpec, Arc<Slot>)>>);
+pub struct JobBoard {
+    slots: OnceLock<Vec<(JobSpec, Arc<Slot>)>>,
+    pub headroom: Arc<Headroom>,
+}
 
 #[derive(Default)]
 struct Slot {
@@ -112,14 +117,14 @@ impl Drop for JobThread {
 impl JobBoard {
     /// Starts the jobs of a node. Call it once.
     pub fn start(&self, node: &Arc<Node>, jobs: Vec<(JobSpec, Box<dyn Job>)>) -> std::io::Result<Vec<JobThread>> {
-        let slots = self.0.get_or_init(|| jobs.iter().map(|(spec, _)| (*spec, Arc::default())).collect());
+        let slots = self.slots.get_or_init(|| jobs.iter().map(|(spec, _)| (*spec, Arc::default())).collect());
         let threads = jobs.into_iter().zip(slots).map(|((spec, mut job), (_, slot))| {
-            let (node, running) = (node.clone(), slot.clone());
+            let (node, running, headroom) = (node.clone(), slot.clone(), self.headroom.clone());
             let thread = BackgroundThread::start(spec.name, move |_| {
                 if spec.priority == Priority::Batch {
                     time_slices::wait_for_turns();
                 }
-                running.run(&mut *job, || (spec.pace)(&node));
+                running.run(&mut *job, || headroom.lower((spec.pace)(&node), spec.yielding));
             })?;
             Ok(JobThread { slot: slot.clone(), _thread: thread })
         });
@@ -141,14 +146,14 @@ impl JobBoard {
 
     /// `None` before the start. No wake-up is lost by that, because each job begins with a step.
     fn slot(&self, job: NodeJob) -> Option<&Slot> {
-        let found = self.0.get()?.iter().find(|(spec, _)| spec.node_job == Some(job));
+        let found = self.slots.get()?.iter().find(|(spec, _)| spec.node_job == Some(job));
         Some(&found.expect("the table lists every job of the node").1)
     }
 
     /// The rows of `system_views.jobs`.
     pub fn rows(&self, node: &Node) -> Vec<ReportRow> {
-        let row = |(JobSpec { name, priority, pace, .. }, slot): &(JobSpec, Arc<Slot>)| {
-            let (pace, status) = (pace(node), slot.status.lock());
+        let row = |(JobSpec { name, priority, pace, yielding, .. }, slot): &(JobSpec, Arc<Slot>)| {
+            let (pace, status) = (self.headroom.lower(pace(node), *yielding), slot.status.lock());
             let (error, error_ms) = status.last_error.clone().unzip();
             vec![
                 ("name", (*name).into()),
@@ -163,7 +168,7 @@ impl JobBoard {
                 ("last_error_at", error_ms.map(Fact::Time).into()),
             ]
         };
-        self.0.get().into_iter().flatten().map(row).collect()
+        self.slots.get().into_iter().flatten().map(row).collect()
     }
 
     /// The name and the last error of each job that has failed after this time, in milliseconds since 1970.
@@ -172,7 +177,7 @@ impl JobBoard {
             let last = slot.status.lock().last_error.clone();
             last.filter(|(_, at_ms)| *at_ms > since_ms).map(|(error, _)| (*name, error))
         };
-        self.0.get().into_iter().flatten().filter_map(error).collect()
+        self.slots.get().into_iter().flatten().filter_map(error).collect()
     }
 }
 

@@ -2,10 +2,12 @@
 //!
 //! No job has a raised nice value. Such a job would starve while clients use all cores, and requests would wait for its locks.
 
+mod compaction;
 mod disk;
 pub(crate) mod encryption;
 mod indexing;
 mod maintenance;
+mod pacing;
 mod purging;
 mod upkeep;
 
@@ -18,6 +20,7 @@ use starling_assembly::background::{NodeJob, Pace, Step};
 use starling_settings::available_processors;
 
 use super::reports::Reports;
+use crate::server::platform::headroom::Yielding;
 use crate::server::platform::job_runner::{Job, JobSpec, JobThread, Priority};
 
 /// Where a job's code is.
@@ -57,6 +60,9 @@ const JOBS: &[Entry] = {
         Entry("statistics", Batch, unlimited, Server(Reports::sampling_job)),
         Entry("clock-ceiling", Normal, unlimited, Server(clock_ceiling)),
         Entry("disk-reclaimer", Normal, unlimited, Server(disk::reclaimer)),
+        // Its stop aborts all compactions, so it follows the jobs that wait for one.
+        Entry("compaction", Normal, unlimited, Server(compaction::job)),
+        Entry("pacing", Normal, unlimited, Server(pacing::job)),
         Entry("disk-watcher", Normal, unlimited, Server(disk::watcher)),
     ]
 };
@@ -68,9 +74,18 @@ pub fn start(reports: &Arc<Reports>) -> std::io::Result<Vec<JobThread>> {
             Code::Pure(job) => (Some(*job), Box::new((reports.node.clone(), *job))),
             Code::Server(create) => (None, create(reports)),
         };
-        (JobSpec { name, priority, pace, node_job }, job)
+        (JobSpec { name, priority, pace, yielding: yielding(name), node_job }, job)
     });
     reports.world.jobs.start(&reports.node, jobs.collect())
+}
+
+/// Which limit of a job is lowered while requests wait.
+fn yielding(name: &str) -> Yielding {
+    match name {
+        "stream-in" | "stream-out" => Yielding::Bytes,
+        "repair" | "verify" | "indexing" => Yielding::Cpu,
+        _ => Yielding::Never,
+    }
 }
 
 fn unlimited(_: &Node) -> Pace {

@@ -11,6 +11,11 @@ use super::page::Page;
 use crate::server::platform::world::World;
 
 pub(super) fn write(page: &mut Page<'_>, world: &World) -> fmt::Result {
+    page.gauge(
+        "background_headroom_ratio",
+        "How fast background work may run: 1 is full speed, and 0 is its lowest speed, because requests wait.",
+        world.jobs.headroom.get(),
+    )?;
     let commits = world.commit_figures();
     page.bounded(
         "commit_queue_mutations",

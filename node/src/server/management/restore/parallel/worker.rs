@@ -1,5 +1,6 @@
 //! Runs the tasks of coordinators. A worker stores nothing but the restored rows, so it can be restarted at any time.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -242,8 +243,13 @@ impl Worker {
         let checkpoints = self.checkpoints().await?;
         let batches = if batches.is_empty() { None } else { Some(checkpoints.batches(batches).await?) };
         let (node, opened) = (self.node.clone(), checkpoints.open(numbers).await?);
+        let (headroom, cpu_us) = (self.reader.world.jobs.headroom.clone(), Cell::new(None));
         let goes_on = move |activity: Activity| match activity {
-            Activity::Merging(bytes) => report(bytes),
+            Activity::Merging(bytes) => {
+                let now_us = clock::thread_cpu_us();
+                std::thread::sleep(headroom.pause_after(now_us - cpu_us.replace(Some(now_us)).unwrap_or(now_us)));
+                report(bytes)
+            }
             Activity::Waiting => {
                 std::thread::sleep(COMPACTION_PAUSE);
                 report(u64::MAX)
