@@ -99,6 +99,11 @@ fn a_new_table_is_that_of_the_clean_file_or_a_message_names_the_option() {
 
     assert!(result(b"id,n\n1,\"1,200\"\n", "AND DECIMALSEP = '.'").0.contains("n int"));
 
+    shell.write("t.csv", "id,n\n1,1.1\n2,1.10\n");
+    assert_says(&shell.ok(&copy("")), "create the table with a decimal column");
+    shell.ok("DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, n decimal); COPY t FROM 't.csv'");
+    assert_says(&shell.rows("SELECT sum(n) FROM t").concat(), "2.20");
+
     let mixed = b"id,city\n1,K\xc3\xb6ln\n2,Z\xfcrich\n";
     shell.write("t.csv", mixed);
     let option = between(&shell.error(&copy("")), "as in ", " for COPY");

@@ -64,9 +64,10 @@ pub(super) fn check(rows: &[&Record], source: &dyn Source, options: &Options) ->
         rows[count - 1].line
     );
     // Beside ordinary values, words and dashes can stand for missing numbers. A single column has nothing to compare with.
+    // A row of nothing but dashes is a rule below the header.
     if has_other_values
         || fields().len() == 1
-        || misfits.iter().copied().all(is_missing)
+        || misfits.iter().copied().all(is_missing) && *example != "-"
         || misfits.iter().copied().any(is_code)
     {
         return Ok(Some(format!("A column is text because {problem}.")));
