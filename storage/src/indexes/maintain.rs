@@ -28,6 +28,9 @@ const FEW_ENTRIES: u64 = 1_024;
 const ENTRIES_PER_REMOVAL: u64 = 4;
 const COMPACTED_BYTES_MIN: u64 = 128 << 20;
 const BYTES_PER_REMOVAL: u64 = 2 << 10;
+/// A text index is compacted if its files have this many times its size, and waste this many bytes.
+const WASTE_RATIO: u64 = 4;
+const WASTED_BYTES_MIN: u64 = 256 << 10;
 /// A sweep that only samples misses some stale entries. So a full sweep checks every entry, after as many seconds as the index has entries,
 /// within these bounds. The upper bound is the default interval of the scrub. It yields to `FULLY_SWEPT_ENTRIES_PER_S`.
 const FULL_SWEEP_INTERVAL_MIN_S: u64 = 86_400;
@@ -177,7 +180,7 @@ impl Indexer {
         rules: &IndexRules,
     ) -> Result<IndexStep, StoreError> {
         if let Some(from) = schedule.compact_from.take() {
-            let (engine, end) = (&*self.shared.engine, state.index.entries().1);
+            let (engine, end) = (&*self.shared.engine, state.index.dropped_key());
             if let Compacted::UpTo(next) = Reclaimer::compact_now(engine, Space::Indexes, (&from, &end), 0)? {
                 schedule.compact_from = Some(next);
             }
@@ -231,6 +234,16 @@ impl Indexer {
     fn is_worth_compacting(&self, removed: u64, kept: u64) -> bool {
         removed > FEW_ENTRIES.max(kept / ENTRIES_PER_REMOVAL)
             && removed * BYTES_PER_REMOVAL >= self.shared.engine.space_bytes(Space::Indexes).min(COMPACTED_BYTES_MIN)
+    }
+
+    /// Schedules a compaction of a text index that has shrunk. Its few tombstones would never fill a memtable.
+    pub(super) fn compact_if_wasteful(&self, state: &IndexState, live_bytes: u64, schedule: &mut Schedule) {
+        let (engine, (start, end)) = (&self.shared.engine, (state.index.entries().0, state.index.dropped_key()));
+        let wasted_bytes = engine.range_bytes(Space::Indexes, &start, &end).saturating_sub(WASTE_RATIO * live_bytes);
+        let rewritten_bytes = engine.space_bytes(Space::Indexes).min(COMPACTED_BYTES_MIN);
+        if wasted_bytes >= WASTED_BYTES_MIN.max(rewritten_bytes / WASTE_RATIO) {
+            schedule.compact_from = Some(start);
+        }
     }
 
     /// Whether the index needs a sweep at once. An ordinary index does if half of its entries may be stale. A vector

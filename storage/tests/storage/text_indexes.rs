@@ -276,3 +276,21 @@ fn scores_follow_the_formula_of_bm25() {
         settle(&store, NOW_S);
     }
 }
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn an_index_whose_rows_have_expired_leaves_the_disk() {
+    use starling_storage::engine::Space;
+    use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
+
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(&(Arc::new(RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap()) as _));
+    commit(&store, (0..10_000).map(|number| write(number, &text(number, 40_000, 60), 1, Some(NOW_S + 1_000))));
+    define(&store, 1);
+    (0..3).for_each(|lap| settle(&store, NOW_S + 100 * lap));
+    store.flush().unwrap();
+    let full_bytes = store.engine().space_bytes(Space::Indexes);
+    (0..3).for_each(|lap| settle(&store, NOW_S + 2_000 + 100 * lap));
+    let left_bytes = store.engine().space_bytes(Space::Indexes);
+    assert!(full_bytes > 500_000 && left_bytes < full_bytes / 10, "{left_bytes} of {full_bytes} bytes");
+}

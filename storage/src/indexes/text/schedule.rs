@@ -64,6 +64,8 @@ pub(in crate::indexes) struct TextWork {
     sweep: Option<TextSweep>,
     /// The segment whose pages are being deleted, and the key at which that goes on.
     deleting: Option<(u64, Vec<u8>)>,
+    /// Whether pages were deleted since the index's size in files was last checked.
+    has_deleted: bool,
 }
 
 #[derive(Debug)]
@@ -119,6 +121,13 @@ impl Indexer {
         let is_late = work.drain.as_ref().is_some_and(|next| !next.is_empty())
             || state.changes.load(Ordering::Relaxed) >= rules.rows_per_step.max(2) as u64;
         let is_built = state.progress.lock().unindexed.is_empty();
+        if step.is_none() && std::mem::take(&mut work.has_deleted) {
+            self.compact_if_wasteful(
+                state,
+                work.root.segments.iter().map(|segment| segment.size_bytes).sum(),
+                schedule,
+            );
+        }
         schedule.text = Some(work);
         Ok(match step {
             None => IndexStep::Idle,
@@ -349,6 +358,7 @@ impl<'a> Step<'a> {
         if unused.is_empty() {
             return Ok(false);
         }
+        self.work.has_deleted = true;
         let (snapshot, mut batch, mut read_bytes) = (self.snapshot()?, Batch::new(), 0);
         for id in unused {
             let (start, end) = self.state.index.segment_keys(id);
