@@ -14,7 +14,7 @@ fn an_expired_window_names_the_node_that_it_waits_for() {
     client.run("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
     client.run(
         "CREATE TABLE ks.t (k int, at timeuuid, v int, PRIMARY KEY (k, at)) WITH CLUSTERING ORDER BY (at DESC) \
-         AND gc_grace_seconds = 1 AND compaction = {'class': 'TimeWindowCompactionStrategy'}",
+         AND gc_grace_seconds = 1 AND compaction = {'class': 'TimeWindowCompactionStrategy', 'min_sstable_size': 0}",
     );
     cluster.node(1).kill();
     for ttl_s in [4, 0] {
@@ -34,4 +34,29 @@ fn an_expired_window_names_the_node_that_it_waits_for() {
     cluster.node(1).start();
     wait_until("the window is dropped", || has("\"windows\":0") && has("\"expired_bytes\":0"));
     assert_eq!(client.lines("SELECT v FROM ks.t"), ["0"]);
+}
+
+#[test]
+fn a_table_that_asks_for_windows_and_gets_none_says_why() {
+    let cluster = Cluster::new("no-windows").with_nodes(1);
+    let client = Client::of(&cluster);
+    client.run("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    for (name, kind, value, ttl_s, reason) in [
+        ("snowflake", "bigint", "2007000000000000000", 86_400, "no time near that of the write"),
+        ("span", "bigint", "-77", 86_400, "no time near that of the write"),
+        ("offsets", "blob", "0x01", 86_400, "no first clustering column whose type can be a time"),
+        ("kept", "timeuuid", "now()", 0, "the writes have no TTL"),
+        ("usual", "timeuuid", "now()", 86_400, "null"),
+    ] {
+        client.run(&format!(
+            "CREATE TABLE ks.{name} (k int, at {kind}, PRIMARY KEY (k, at)) WITH default_time_to_live = {ttl_s} \
+             AND compaction = {{'class': 'TimeWindowCompactionStrategy'}}"
+        ));
+        client.run(&format!("INSERT INTO ks.{name} (k, at) VALUES (1, {value})"));
+        let said = client.lines(&format!(
+            "SELECT no_windows_because FROM system_views.table_storage WHERE keyspace_name = 'ks' AND table_name = '{name}'"
+        ));
+        assert!(said[0].contains(reason), "{name}: {said:?}");
+    }
+    assert!(admin_ok(cluster.address(0), &["tablestorage", "ks.kept"]).contains("the writes have no TTL"));
 }

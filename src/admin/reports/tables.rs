@@ -119,7 +119,7 @@ pub(super) fn storage(
     node: &Endpoint,
     MeasuredArguments { selection, refresh: Refresh { refresh } }: &MeasuredArguments,
 ) -> Result<()> {
-    const COLUMNS: [Column; 9] = [
+    const COLUMNS: [Column; 10] = [
         Column::text("Table", "table"),
         Column::text("Node", "node"),
         Column::size("Data", "data_bytes"),
@@ -129,6 +129,7 @@ pub(super) fn storage(
         Column::size("Expired", "expired_bytes"),
         Column::text("Waits for", "expired_waits_for"),
         Column::duration("Age", "age_us"),
+        Column::text("No windows because", "no_windows_because"),
     ];
     let mut report = Report::fetch_named(node, &format!("table_storage?refresh={refresh}"), &selection.names)?;
     report.add_age("measured_at");

@@ -205,3 +205,13 @@ impl<'a> Splitter<'a, '_> {
         self.string(Field::Value(column))
     }
 }
+
+/// The number of columns in a stored row.
+pub fn column_count(mut row: &[u8]) -> Option<usize> {
+    let [1, _fragments, flags] = *row.split_off(..3)? else { return None };
+    // The numbers of the expiry, the deletion and the timestamp come first.
+    let skipped: usize =
+        [(0x02, 2), (0x04, 3), (0x08, 1)].iter().filter(|(flag, _)| flags & flag != 0).map(|(_, count)| count).sum();
+    (0..skipped).try_for_each(|_| take_varint(&mut row).map(drop))?;
+    usize::try_from(take_varint(&mut row)?).ok()
+}

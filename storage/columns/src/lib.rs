@@ -36,6 +36,7 @@ pub use fields::partition_length;
 pub use {
     bits::{put_varint, take_length, take_varint},
     block::{Entry, shared_length, take_entry},
+    fields::column_count,
 };
 
 /// The first byte of a block that is stored by column, and of a block that is compressed as a whole.

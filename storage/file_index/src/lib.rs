@@ -8,6 +8,8 @@
 mod compression;
 mod levels;
 #[doc(hidden)]
+pub mod newest;
+#[doc(hidden)]
 pub mod rows;
 #[doc(hidden)]
 pub mod single_file;

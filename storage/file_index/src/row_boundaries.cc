@@ -21,8 +21,9 @@ using rocksdb::SstPartitioner;
 
 // Partitions are wide if they have this many rows in a block, on average.
 constexpr size_t kWideRowsMin = 4;
-// Larger rows gain little from columns, so they keep their small blocks.
+// Larger rows gain little from columns, so they keep their small blocks. A row with many columns may be three times as large.
 constexpr size_t kWideRowBytesMax = 512;
+constexpr size_t kColumnBytesMax = 64;
 // A file's filter needs 8 bytes of memory for each row while it is built, and rows that are stored by column fill a file slowly.
 constexpr size_t kFileRowsMax = 3'000'000;
 // A file of this size ends where the next token is a 512th of the ring away. Such a gap is usually the range of another node. If that range is
@@ -60,7 +61,7 @@ class RowBlocks : public FlushBlockPolicy {
       table_ = TableOf(key).ToString();
     }
     if (ends) {
-      rows_ = partitions_ = bytes_ = 0;
+      rows_ = partitions_ = bytes_ = allowed_bytes_ = 0;
     }
     if (begins_partition) {
       partition_.assign(key.data(), partition_length(Bytes(key)));
@@ -68,6 +69,9 @@ class RowBlocks : public FlushBlockPolicy {
     const bool shares_partition = rule_.wide_block_bytes > 0 && !begins_partition;
     partitions_ += !shares_partition || rows_ == 0;
     bytes_ += key.size() + value.size() - (shares_partition ? partition_.size() : 0);
+    const bool is_large = rule_.wide_block_bytes > 0 && value.size() > kWideRowBytesMax / 2;
+    const size_t columns = is_large ? column_count(Bytes(value)) : 0;
+    allowed_bytes_ += std::clamp(columns * kColumnBytesMax, kWideRowBytesMax, 3 * kWideRowBytesMax);
     ++rows_;
     ++file_rows;
     return ends;
@@ -76,7 +80,9 @@ class RowBlocks : public FlushBlockPolicy {
  private:
   // Whether the table's rule wants this entry in the block, even if the block has the usual size.
   bool MayGrow(bool begins_partition, const Slice& value) const {
-    const bool is_wide = rows_ >= kWideRowsMin * partitions_ && bytes_ <= kWideRowBytesMax * rows_;
+    // Fewer than four large rows fill a block of the usual size.
+    const bool has_many_rows = rows_ >= kWideRowsMin * partitions_ || (partitions_ == 1 && rows_ > 1 && !begins_partition);
+    const bool is_wide = has_many_rows && bytes_ <= allowed_bytes_;
     // A block that ends with its partition spares the next partition's reads a block.
     const size_t wide_bytes = rule_.wide_block_bytes / (begins_partition ? 2 : 1);
     return bytes_ + value.size() < std::max(rule_.block_bytes, is_wide ? wide_bytes : 0);
@@ -91,6 +97,7 @@ class RowBlocks : public FlushBlockPolicy {
   size_t rows_ = 0;
   size_t partitions_ = 0;
   size_t bytes_ = 0;
+  size_t allowed_bytes_ = 0;
 };
 
 class RowBlocksFactory : public rocksdb::FlushBlockPolicyFactory {

@@ -54,6 +54,7 @@ mod bridge {
     extern "Rust" {
         fn is_in_window(key: &[u8]) -> bool;
         fn partition_length(key: &[u8]) -> usize;
+        fn column_count(row: &[u8]) -> usize;
         fn decoded_length(stored: &[u8]) -> usize;
         fn decode(stored: &[u8], output: &mut [u8]) -> bool;
         fn relabel(block: &mut [u8], prefix: &[u8]) -> bool;
@@ -166,6 +167,10 @@ fn is_in_window(key: &[u8]) -> bool {
 
 fn partition_length(key: &[u8]) -> usize {
     starling_columns::partition_length(key).unwrap_or(key.len())
+}
+
+fn column_count(row: &[u8]) -> usize {
+    starling_columns::column_count(row).unwrap_or(0)
 }
 
 /// It is 0 for a damaged block.

@@ -7,7 +7,7 @@ use rocksdb::{AsColumnFamilyRef, AsRawPtr, DB, LiveFile};
 
 #[allow(clippy::missing_safety_doc, reason = "both functions need the same: valid pointers, of one database")]
 #[cxx::bridge(namespace = "starling")]
-mod bridge {
+pub(crate) mod bridge {
     /// How far a file could be read. The keys end with RocksDB's sequence number and type.
     struct Scanned {
         /// Empty if no entry was read.

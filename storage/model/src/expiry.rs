@@ -90,6 +90,22 @@ pub fn date_no_earlier_than(partition: &mut Partition, least_s: i64) {
     }
 }
 
+/// The newest write timestamp in a stored row, without decoding it. `None` for a damaged row.
+#[doc(hidden)]
+pub fn newest_timestamp_us(stored: &[u8]) -> Option<i64> {
+    let mut reader = Reader::borrowing(stored.get(STORED_HEAD_BYTES..).filter(|_| is_readable(stored))?);
+    let (head, deleted_us) = (row_head(&mut reader).ok()?, |deletion: Deletion| deletion.timestamp_us);
+    let mut newest_us = head.deletion.map(deleted_us).max(head.marker.map(|marker| marker.timestamp_us));
+    for _ in 0..head.columns {
+        let column = column_head(&mut reader).ok()?;
+        newest_us = newest_us.max(column.deletion.map(deleted_us));
+        for _ in 0..column.cells {
+            newest_us = newest_us.max(Some(cell_view(&mut reader, head.base_us).ok()?.timestamp_us));
+        }
+    }
+    Some(newest_us.unwrap_or(i64::MIN))
+}
+
 /// When all of a row may go. Times are in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifetime {

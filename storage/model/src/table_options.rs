@@ -9,6 +9,9 @@ pub struct StorageOptions {
     pub grace_s: Option<u32>,
     /// The wanted length of a time window in seconds, if the first clustering column is a time. It needs `grace_s`.
     pub window_s: Option<u32>,
+    /// Windows are made longer until each gets so many bytes. If that is not enough, the table gets no windows.
+    #[doc(hidden)]
+    pub window_bytes_min: u32,
 }
 
 /// How a table's rows are put into the blocks of data files. The default is the way of format version 7.

@@ -23,7 +23,7 @@ const DAMAGED_BLOCKS: &str = "storage/src/engine/rocks/damaged_blocks.rs";
 const BLOB_FORMAT: &str = "db/blob/blob_log_format.h";
 const BLOCK_READER: &str = "table/block_based/reader_common.cc";
 
-const ASSUMPTIONS: [Assumption; 12] = [
+const ASSUMPTIONS: [Assumption; 13] = [
     Assumption { file: "include/rocksdb/version.h", text: "MAJOR 11 #define ROCKSDB_MINOR 8 #", user: NEW_VERSION },
     Assumption { file: BLOB_FORMAT, text: "BlobLogHeader { static constexpr size_t kSize = 30;", user: BLOB_FILES },
     Assumption { file: BLOB_FORMAT, text: "BlobLogFooter { static constexpr size_t kSize = 32;", user: BLOB_FILES },
@@ -51,6 +51,12 @@ const ASSUMPTIONS: [Assumption; 12] = [
         file: "file/sst_file_manager_impl.cc",
         text: "cur_compactions_reserved_size_ += size_added_by_compaction;",
         user: TIERS,
+    },
+    // An iterator asks its snapshot for nothing else.
+    Assumption {
+        file: "db/db_impl/db_impl.cc",
+        text: "NewIteratorImpl(read_options, cfh, sv, (read_options.snapshot != nullptr) ? read_options.snapshot->GetSequenceNumber()",
+        user: "storage/file_index/src/newest.cc",
     },
     // A spliced file only estimates its number of entries, and relies on this exception from the count.
     Assumption {

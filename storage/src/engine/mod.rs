@@ -534,6 +534,11 @@ pub trait Cursor: Send + Sync {
     /// The key lies within the cursor's range.
     fn seek(&mut self, key: &[u8]);
 
+    /// Tells that a deletion with this timestamp covers the current row and the rest of its partition up to `bound`. The next `advance` may
+    /// then skip rows that have nothing newer.
+    #[doc(hidden)]
+    fn skip_shadowed(&mut self, _bound: &[u8], _timestamp_us: i64) {}
+
     /// Key of the current entry; empty before the first `advance` and past the end.
     fn key(&self) -> &[u8];
 

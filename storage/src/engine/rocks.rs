@@ -25,6 +25,7 @@ mod row_blocks;
 mod row_files;
 mod shape;
 mod statistics;
+mod tier_marker;
 mod tiers;
 mod tombstone_runs;
 mod trash;
@@ -203,10 +204,11 @@ impl RocksEngine {
         shape.apply_to_database(&mut options, settings);
         let (mut spaces, table_rules, layout) =
             (Vec::new(), TableRules::default(), IndexLayout::before_open(path, settings));
+        let has_tiers = matches!(opening, Opening::Running(Some(_))) && tier_marker::has_tiers(path);
         for space in Space::ALL {
             let mut options = compacting_space_options(space, settings, &cache, (layout, &table_rules))?;
             shape.apply_to_space(&mut options, space, settings);
-            options.set_disable_auto_compactions(is_discarding);
+            options.set_disable_auto_compactions(is_discarding || has_tiers && space == Space::Rows);
             spaces.push(ColumnFamilyDescriptor::new(space.name(), options));
         }
         spaces.extend(large_values::stored_family(path, &options, settings, &cache, shape)?);
@@ -223,6 +225,7 @@ impl RocksEngine {
         }
         let mut engine = Self::around(db, path, keys, (options, *settings), cache, background)?;
         (engine.old_files, engine.table_rules) = (old_files, table_rules);
+        engine.tiers = tiers::Tiers::new(has_tiers);
         engine.is_partitioned = AtomicBool::new(layout == IndexLayout::Partitioned);
         disk_calls::wait_for_descriptors();
         Ok(engine)
@@ -252,7 +255,7 @@ impl RocksEngine {
             background,
             ingested: AtomicU64::new(0),
             known_files: KnownFiles::default(),
-            tiers: Default::default(),
+            tiers: tiers::Tiers::new(false),
             tombstone_runs: Default::default(),
             is_partitioned: false.into(),
             table_rules: Default::default(),

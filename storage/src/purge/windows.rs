@@ -29,6 +29,7 @@ impl WindowWork {
     /// Closes the due windows. `None` if there is nothing to do.
     pub fn begin(purger: &Purger, table: TableRef, settled: Settled, now_s: i64) -> Result<Option<Self>, StoreError> {
         let windows = &purger.shared.windows;
+        windows.observe(table, now_s);
         let loading = windows.loading.lock();
         if loading.contains(&table) {
             return Ok(None);

@@ -284,6 +284,16 @@ impl<'a> Collector<'a> {
         self.after_row(&clustering, has_too_many_dead || self.limit_is_met(!is_listed))
     }
 
+    /// The slice around a row that one deletion covers, and that deletion's timestamp.
+    pub(crate) fn deletion_around(&self, clustering: &[u8]) -> Option<(Slice, i64)> {
+        let Header { deletion, range_tombstones, .. } = &self.open.as_ref()?.header;
+        let range = range_tombstones.get(range_tombstones.partition_point(|range| range.end <= clustering));
+        range
+            .filter(|range| range.start <= clustering)
+            .map(|range| (Slice { start: range.start.clone(), end: range.end.clone() }, range.deletion.timestamp_us))
+            .or_else(|| deletion.map(|deletion| (everything(), deletion.timestamp_us)))
+    }
+
     fn abort(&mut self) -> Flow {
         self.is_aborted = true;
         Flow::Stop

@@ -22,6 +22,8 @@ use crate::shared::{Shared, StoreError};
 
 /// With more single-row slices than this, a cursor is used instead of lookups.
 const POINT_LOOKUPS_MAX: usize = 128;
+/// After so many bytes of rows that are not plainly alive, the engine is asked to skip shadowed rows. Asking costs about one seek.
+const BYTES_PER_SKIP: usize = 64 << 10;
 
 /// A read of the engine.
 pub(crate) struct EngineRead<'a> {
@@ -231,7 +233,7 @@ impl<'a> EngineRead<'a> {
     ) -> Result<Flow, StoreError> {
         let reversed = self.command.reversed;
         let runs = self.taken_runs.as_ref().map(|taken| Arc::clone(&taken.runs));
-        let count = regions.len();
+        let (count, mut decoded_bytes) = (regions.len(), 0);
         for at in 0..count {
             let region = &regions[if reversed { count - 1 - at } else { at }];
             let mut runs = runs.as_deref().map(|runs| RunsAhead::new(runs, region, reversed));
@@ -267,6 +269,7 @@ impl<'a> EngineRead<'a> {
                         flow
                     }
                     None => {
+                        decoded_bytes += key.len() + value.len();
                         let row = self.decode(Space::Rows, key, walk.arena.copy(value))?;
                         collector.row(walk.arena.copy(clustering), row)
                     }
@@ -274,11 +277,27 @@ impl<'a> EngineRead<'a> {
                 if flow != Flow::Continue {
                     return Ok(flow);
                 }
+                if decoded_bytes >= BYTES_PER_SKIP {
+                    decoded_bytes = 0;
+                    self.skip_shadowed(collector, walk, prefix, region);
+                }
                 walk.advance()?;
             }
             collector.end_walk();
         }
         Ok(Flow::Continue)
+    }
+
+    /// Lets the cursor's next step skip the rows of a region that a deletion shadows.
+    #[cold]
+    fn skip_shadowed(&self, collector: &Collector<'_>, walk: &mut PositionedCursor<'_>, prefix: &[u8], region: &Slice) {
+        if let Some((deleted, timestamp_us)) = collector.deletion_around(&walk.cursor.key()[prefix.len()..]) {
+            let bound = match self.command.reversed {
+                true => (&deleted.start).max(&region.start),
+                false => (&deleted.end).min(&region.end),
+            };
+            walk.cursor.skip_shadowed(&[prefix, bound].concat(), timestamp_us);
+        }
     }
 
     fn token_range(&mut self, collector: &mut Collector<'_>, start: Token, end: Token) -> Result<(), StoreError> {

@@ -12,7 +12,7 @@ use super::Store;
 use crate::engine::{Batch, Durability, Space};
 use crate::outbox::CapturedTable;
 use crate::shared::{Refusal, StoreError};
-use crate::windows::WINDOWS_MAX;
+use crate::windows::{WINDOWS_MAX, Wish};
 
 /// With a table's id, the key of the block options that its files have, or that a queued compaction gives them.
 /// The value says whether the table has clustering columns and whether it is uncompressed. Then come its chunk length in KiB (u16,
@@ -117,8 +117,10 @@ impl Store {
         self.shared.settling.configure(&tables);
         for (table, options) in &tables {
             let is_new = self.shared.tables.read().current(table.id) != Some(*table);
+            let window_bytes_min = if self.shared.engine.has_files() { options.window_bytes_min } else { 0 };
+            let wish = |(window_s, grace_s)| Wish { window_s, grace_s, window_bytes_min };
             // A table that takes writes already is left to the purge, which also repeats a census that has failed.
-            if self.shared.windows.configure(*table, options.window_s.zip(options.grace_s))
+            if self.shared.windows.configure(*table, options.window_s.zip(options.grace_s).map(wish))
                 && is_new
                 && self.is_empty(*table)
                 && let Ok(Some(mut census)) = self.shared.windows.begin_census(*table, 0)
@@ -169,5 +171,11 @@ impl Store {
     #[doc(hidden)]
     pub fn window_count(&self, table: TableRef) -> (usize, usize) {
         (self.shared.windows.of(table).len(), WINDOWS_MAX)
+    }
+
+    /// The reason why most recent writes of a table that asks for time windows have stayed outside them.
+    #[doc(hidden)]
+    pub fn window_obstacle(&self, table: TableRef) -> Option<&'static str> {
+        self.shared.windows.obstacle(table)
     }
 }

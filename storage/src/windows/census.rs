@@ -31,9 +31,9 @@ impl Windows {
         let Some(known) = self.table(table).filter(|known| !known.layout.outside.0.is_empty()) else { return Ok(None) };
         let is_due = {
             let mut planner = known.planner.lock();
-            let (plan, age_s) = (planner.plan(), planner.counted_s.get_or_insert(now_s).abs_diff(now_s));
+            let (plan, age_s) = (planner.plain_plan(), planner.counted_s.get_or_insert(now_s).abs_diff(now_s));
             let is_old = plan.ttl_s > 0 && age_s > (plan.life_s() / CENSUSES_PER_LIFE).unsigned_abs();
-            planner.wanted_s.is_some() && (is_old || known.layout.outside == Layout::unknown().outside)
+            planner.wish.is_some() && (is_old || known.layout.outside == Layout::unknown().outside)
         };
         let waits_for_files = self.staged.try_lock().is_none_or(|mut files| {
             // An abandoned file is deleted.
@@ -71,7 +71,7 @@ impl Census {
                 if table.layout.windows.is_empty() {
                     planner.vote(&Lifetime::of_stored(rows.value()));
                 }
-                self.found.add(period_around(place, planner.plan().length_s()).0);
+                self.found.add(period_around(place, planner.plain_plan().length_s()).0);
             }
             let prefix = &rows.key()[..key::partition_length(rows.key()).unwrap_or(rows.key().len())];
             let after_span = [prefix, &first_key(self.found.around(place).map_or(place, |span| span.end))].concat();

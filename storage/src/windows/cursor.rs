@@ -5,8 +5,9 @@ use std::ops::Range;
 use starling_model::key::TABLE_LENGTH;
 
 use super::layout::Window;
-use super::place_of_row;
+use super::planner::Activity;
 use super::reads::bounds_in;
+use super::{place_of_row, renumbered};
 use crate::engine::{Cursor, Direction, EngineError, Snapshot, Space};
 
 /// Opens cursors over stored rows.
@@ -15,6 +16,7 @@ pub(super) struct Source<'a> {
     pub stored: &'a dyn Snapshot,
     pub direction: Direction,
     pub fills_cache: bool,
+    pub activity: &'a Activity,
 }
 
 impl<'a> Source<'a> {
@@ -38,6 +40,8 @@ pub(super) struct Chain<'a> {
     open: Option<(usize, Box<dyn Cursor + 'a>)>,
     sought: Option<Vec<u8>>,
     key: Vec<u8>,
+    opened_windows: u32,
+    rows: u64,
 }
 
 impl<'a> Chain<'a> {
@@ -51,6 +55,17 @@ impl<'a> Chain<'a> {
             open: None,
             sought: None,
             key: Vec::new(),
+            opened_windows: 0,
+            rows: 0,
+        }
+    }
+}
+
+impl Drop for Chain<'_> {
+    fn drop(&mut self) {
+        // Background work reads without the cache.
+        if self.source.fills_cache {
+            self.source.activity.note_read(self.opened_windows, self.rows);
         }
     }
 }
@@ -64,6 +79,7 @@ impl Cursor for Chain<'_> {
             let cursor = match &mut self.open {
                 Some((open, cursor)) if *open == index => cursor,
                 other => {
+                    self.opened_windows += 1;
                     let (start, end) = bounds_in(&self.windows[index], &self.start, &self.end);
                     &mut other.insert((index, self.source.open(&start, &end)?)).1
                 }
@@ -72,6 +88,7 @@ impl Cursor for Chain<'_> {
                 cursor.seek(&bounds_in(&self.windows[index], &self.start, &sought).1);
             }
             if cursor.advance()? {
+                self.rows += 1;
                 self.key.extend_from_slice(cursor.key());
                 self.key[..TABLE_LENGTH].copy_from_slice(&self.start[..TABLE_LENGTH]);
                 return Ok(true);
@@ -90,6 +107,12 @@ impl Cursor for Chain<'_> {
             Direction::Reverse => 0..self.windows.partition_point(|window| window.places.start <= place),
         };
         self.sought = Some(key.to_vec());
+    }
+
+    fn skip_shadowed(&mut self, bound: &[u8], timestamp_us: i64) {
+        if let Some((index, cursor)) = &mut self.open {
+            cursor.skip_shadowed(&renumbered(bound, self.windows[*index].number), timestamp_us);
+        }
     }
 
     fn key(&self) -> &[u8] {
@@ -161,6 +184,10 @@ impl Cursor for Merging<'_> {
         }
         self.behind.iter().for_each(|index| self.cursors[*index].seek(key));
         (self.has_entry, self.merged) = (false, None);
+    }
+
+    fn skip_shadowed(&mut self, bound: &[u8], timestamp_us: i64) {
+        self.behind.iter().for_each(|index| self.cursors[*index].skip_shadowed(bound, timestamp_us));
     }
 
     fn key(&self) -> &[u8] {

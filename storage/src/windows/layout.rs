@@ -18,7 +18,7 @@ use starling_model::format::wire::{Reader, put_signed, put_varint};
 use starling_planted::Flaw;
 
 use super::spans::Spans;
-use super::time::{ALL_PLACES, Place, period_around};
+use super::time::{ALL_PLACES, Place, period_around, span_around, spelling_of};
 
 /// Maximum number of windows of a table. The rows of further periods stay outside windows.
 pub(crate) const WINDOWS_MAX: usize = 192;
@@ -28,6 +28,8 @@ const WINDOWS_PER_LIFE: Range<i64> = 6..48;
 /// A window also waits for the rows that are late by this fraction of its length, and by this many seconds.
 const LATE_SHARE: i64 = 8;
 const LATE_S: i64 = 2;
+/// A time is far from its write if it differs by so many lives of a row.
+const FAR_LIVES: i64 = 3;
 
 /// The parameters of new windows. Times are in seconds.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +40,12 @@ pub(super) struct Plan {
     pub ttl_s: i64,
     /// Whether that TTL rests on few writes. It then makes no window longer than the table asks for.
     pub is_tentative: bool,
+    /// Whether windows should be as long as they may be.
+    pub is_long: bool,
+    /// The present time, if the table gets too few writes for a window. Rows of earlier periods may be the start of a large import.
+    pub small_after_s: Option<i64>,
+    /// How most recent writes [spell](spelling_of) their times, if that is clear.
+    pub spelling: Option<usize>,
 }
 
 impl Plan {
@@ -46,12 +54,16 @@ impl Plan {
         self.ttl_s.max(self.grace_s)
     }
 
-    fn length_max_s(self) -> i64 {
+    pub fn length_max_s(self) -> i64 {
         (self.life_s() / WINDOWS_PER_LIFE.start).max(1)
     }
 
     pub fn length_s(self) -> i64 {
-        let shortest_s = if self.is_tentative { 1 } else { (self.life_s() / WINDOWS_PER_LIFE.end).max(1) };
+        let shortest_s = match (self.is_tentative, self.is_long) {
+            (true, _) => 1,
+            (false, true) => self.length_max_s(),
+            (false, false) => (self.life_s() / WINDOWS_PER_LIFE.end).max(1),
+        };
         if self.ttl_s == 0 { self.window_s } else { self.window_s.clamp(shortest_s, self.length_max_s()) }
     }
 }
@@ -125,30 +137,47 @@ impl Layout {
         }
     }
 
-    /// Changes the layout so that it admits a row. A new window gets `next_number`, which is then raised.
-    pub fn admit(&mut self, place: Place, row: &Lifetime, plan: Plan, next_number: &mut u32) {
-        // A layout from a damaged disk or a faulty replica may be out of order already.
-        let was_ordered = cfg!(debug_assertions) && self.is_ordered();
+    /// The places and times of a new window for a row, or the reason why the row gets none.
+    pub fn period_for(
+        &self,
+        place: Place,
+        row: &Lifetime,
+        plan: Plan,
+    ) -> Result<(Range<Place>, Range<i64>), &'static str> {
         let (places, times_s) = period_around(place, plan.length_s());
-        debug_assert!(places.contains(&place));
-        let is_free = self.window_at(place).is_none() && self.outside.around(place).is_none();
         let is_near = |times_s: &Range<i64>| {
             (times_s.start - plan.life_s()..times_s.end + plan.life_s()).contains(&row.written_s)
         };
-        if let Some(times_s) = times_s.filter(is_near)
-            && is_free
-            && plan.ttl_s > 0
-            // The period of a `date` is at least a day.
-            && times_s.end - times_s.start <= plan.length_max_s()
-            && self.windows.len() < WINDOWS_MAX
-        {
+        let times_s =
+            times_s.filter(is_near).ok_or("the first clustering column has no time near that of the write")?;
+        if plan.ttl_s == 0 {
+            Err("most writes have no TTL, or very different TTLs")
+        } else if plan.spelling.is_some_and(|usual| spelling_of(place) != Some(usual)) {
+            Err("the writes have times in different units")
+        } else if times_s.end - times_s.start > plan.length_max_s() {
+            Err("the first clustering column is a date, and rows are kept for less than six days")
+        } else if plan.is_long && plan.is_tentative || plan.small_after_s.is_some_and(|now_s| times_s.end > now_s) {
+            Err("the table gets so few writes that windows would cost more than they save")
+        } else if self.windows.len() >= WINDOWS_MAX {
+            Err("the table has as many windows as it may have")
+        } else {
+            Ok((places, times_s))
+        }
+    }
+
+    /// Changes the layout so that it admits a row. A new window gets `next_number`, which is then raised. Returns whether there is one.
+    pub fn admit(&mut self, place: Place, row: &Lifetime, plan: Plan, next_number: &mut u32) -> bool {
+        // A layout from a damaged disk or a faulty replica may be out of order already.
+        let (was_ordered, count) = (cfg!(debug_assertions) && self.is_ordered(), self.windows.len());
+        let is_free = self.window_at(place).is_none() && self.outside.around(place).is_none();
+        if is_free && let Ok((places, times_s)) = self.period_for(place, row, plan) {
             let length_s = times_s.end - times_s.start;
             // A period that has ended is being loaded afterwards, which may take as long as the period.
             let ends_s = if row.written_s < times_s.end { times_s.end } else { row.written_s + length_s };
             let settles_by_s = ends_s + length_s / LATE_SHARE + LATE_S;
             self.windows.push(Window {
                 number: std::mem::replace(next_number, *next_number + 1),
-                places: self.free_part(places.clone(), place),
+                places: self.free_part(places, place),
                 settles_by_s,
                 expires_from_s: ends_s - 2 * length_s + plan.ttl_s,
                 expires_by_s: settles_by_s + plan.ttl_s,
@@ -159,10 +188,23 @@ impl Layout {
         }
         match self.windows.iter_mut().find(|window| window.places.contains(&place) && !window.is_closed) {
             Some(window) => window.has_survivors |= window.is_outlived_by(row),
-            None => self.census.iter_mut().chain([&mut self.outside]).for_each(|spans| spans.add(places.clone())),
+            None => {
+                // A short period lets a table that grows get windows soon. A census narrows a far span before its time comes.
+                let length_s = Plan { is_long: false, ..plan }.length_s();
+                let ttl_s = row.expires_s.saturating_sub(row.written_s);
+                let near_s = FAR_LIVES.saturating_mul(plan.life_s().max(length_s).max(ttl_s));
+                let near_s = row.written_s.saturating_sub(near_s)..row.written_s.saturating_add(near_s);
+                let places = match row.expires_s > row.written_s && row.expires_s < i64::MAX {
+                    true => span_around(place, length_s, &near_s),
+                    // Without a TTL, the time of the write is only its timestamp.
+                    false => period_around(place, length_s).0,
+                };
+                self.census.iter_mut().chain([&mut self.outside]).for_each(|spans| spans.add(places.clone()));
+            }
         }
         debug_assert!(!was_ordered || self.is_ordered(), "a row has one home");
         debug_assert!(!was_ordered || self.admits(place, row));
+        self.windows.len() > count
     }
 
     /// Whether the windows ascend without overlapping, and the places outside windows do too.

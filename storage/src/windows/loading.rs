@@ -24,8 +24,7 @@ impl<'a> Loading<'a> {
         let outside = (self.table.incarnation, false);
         let Some(known) = &mut self.known else { return Ok(outside) };
         let (place, row) = (place_of_row(key), Lifetime::of_stored(value));
-        known.planner.lock().vote(&row);
-        self.windows.admit((self.table, known), place, &row)?;
+        self.windows.admit((self.table, known), (place, &row), key.len() + value.len(), true)?;
         let window = known.layout.window_at(place).filter(|window| !window.is_closed);
         Ok(window.map_or(outside, |window| (window.number, window.takes_along(&row))))
     }

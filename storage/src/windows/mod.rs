@@ -5,6 +5,7 @@
 //! incarnation of its table.
 //!
 //! - [`layout`] knows each row's home, by the [`time`] in its key.
+//! - [`planner`] chooses the length of new windows.
 //! - [`writes`] and [`reads`] translate keys; [`cursor`] puts the rows back into their order.
 //! - [`census`] finds the periods that have rows outside windows.
 //! - [`adoption`] finds a home for the rows that another replica has streamed, and [`loading`] for restored rows.
@@ -14,6 +15,7 @@ mod census;
 mod cursor;
 mod layout;
 mod loading;
+mod planner;
 mod reads;
 mod spans;
 mod time;
@@ -36,13 +38,14 @@ pub(crate) use adoption::{Home, Origin};
 pub(crate) use census::Census;
 pub(crate) use layout::{WINDOWS_MAX, Window};
 pub(crate) use loading::Loading;
+pub(crate) use planner::Wish;
 
 use crate::engine::{
     self, Batch, Direction, Durability, Engine, EngineError, EngineStats, FIRST_WINDOW, Snapshot, Space, StagedEntries,
     StagedFile,
 };
 use layout::Layout;
-use writes::Planner;
+use planner::{Activity, Planner};
 
 /// The key of the next window's number. With a table's id and incarnation, it is the key of a layout. Snapshots of some tables keep all
 /// keys under `node/`.
@@ -76,6 +79,13 @@ fn place_of_row(key: &[u8]) -> time::Place {
 struct Table {
     layout: Arc<Layout>,
     planner: Arc<Mutex<Planner>>,
+    activity: Arc<Activity>,
+}
+
+impl Table {
+    fn new(layout: Layout) -> Self {
+        Table { layout: Arc::new(layout), planner: Arc::default(), activity: Arc::default() }
+    }
 }
 
 type Tables = BTreeMap<TableRef, Table>;
@@ -157,18 +167,28 @@ impl Windows {
         })
     }
 
-    /// Sets the wanted length of a table's new windows and its grace period, in seconds. Without them, it gets no new windows. Returns
-    /// whether the table is new here, and needs a [`Census`].
-    pub fn configure(&self, table: TableRef, wanted_s: Option<(u32, u32)>) -> bool {
-        let is_new = wanted_s.is_some() && self.table(table).is_none();
+    /// Sets what a table's options ask for. Without a wish, it gets no new windows. Returns whether the table is new here, and needs a
+    /// [`Census`].
+    pub fn configure(&self, table: TableRef, wish: Option<Wish>) -> bool {
+        let is_new = wish.is_some() && self.table(table).is_none();
         if is_new {
-            // This layout says as much as none, so it need not be stored.
-            let new = Table { layout: Arc::new(Layout::unknown()), planner: Arc::default() };
             self.is_used.store(true, Ordering::SeqCst);
-            Arc::make_mut(&mut self.tables.write()).entry(table).or_insert(new);
+            // This layout says as much as none, so it need not be stored.
+            Arc::make_mut(&mut self.tables.write()).entry(table).or_insert(Table::new(Layout::unknown()));
         }
-        self.table(table).into_iter().for_each(|table| table.planner.lock().wanted_s = wanted_s);
+        self.table(table).into_iter().for_each(|table| table.planner.lock().wish = wish);
         is_new
+    }
+
+    /// Tells the time, so that the table's rate of writes is known.
+    pub fn observe(&self, table: TableRef, now_s: i64) {
+        self.table(table).into_iter().for_each(|table| table.planner.lock().observe(&table.activity, now_s));
+    }
+
+    /// The reason why most recent writes of a table that asks for windows have stayed outside them.
+    pub fn obstacle(&self, table: TableRef) -> Option<&'static str> {
+        let table = self.table(table)?;
+        table.planner.lock().obstacle(&table.activity, &table.layout)
     }
 
     /// Stores and publishes a change of a layout. The commit log has that change before any write that relies on it.
@@ -222,8 +242,7 @@ fn load(engine: &dyn Engine) -> Result<(Tables, u32), EngineError> {
     while stored.advance()? {
         match table_of(&stored.key()[META_KEY.len()..]) {
             Some(table) => {
-                let layout = Arc::new(Layout::decode(stored.value()).map_err(|_| damaged())?);
-                tables.insert(table, Table { layout, planner: Arc::default() });
+                tables.insert(table, Table::new(Layout::decode(stored.value()).map_err(|_| damaged())?));
             }
             None => next_number = u32::from_be_bytes(*stored.value().first_chunk().ok_or_else(damaged)?),
         }

@@ -9,7 +9,7 @@ use starling_model::model::TableRef;
 use super::cursor::{Chain, Merging, Source};
 use super::layout::{Layout, Window};
 use super::time::{ALL_PLACES, place_of};
-use super::{Tables, Windows, place_of_row, renumbered, table_of};
+use super::{Table, Tables, Windows, place_of_row, renumbered, table_of};
 use crate::engine::{Cursor, Direction, EngineError, Snapshot, Space};
 
 type Taken<'a> = Result<Box<dyn Snapshot + 'a>, EngineError>;
@@ -62,10 +62,13 @@ struct Translated<'a> {
 }
 
 impl Translated<'_> {
-    fn layout_of(&self, space: Space, start: &[u8], end: &[u8]) -> Option<&Layout> {
+    fn table_of(&self, space: Space, start: &[u8], end: &[u8]) -> Option<&Table> {
         let (table, found) = self.tables.get_key_value(&table_of(start).filter(|_| space == Space::Rows)?)?;
-        (start < end && (table_of(end) == Some(*table) || *end == key::incarnation_end(*table)))
-            .then_some(&found.layout)
+        (start < end && (table_of(end) == Some(*table) || *end == key::incarnation_end(*table))).then_some(found)
+    }
+
+    fn source<'a>(&'a self, table: &'a Table, direction: Direction, fills_cache: bool) -> Source<'a> {
+        Source { stored: &*self.stored, direction, fills_cache, activity: &table.activity }
     }
 }
 
@@ -117,16 +120,15 @@ impl Snapshot for Translated<'_> {
         end: &[u8],
         direction: Direction,
     ) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        match self.layout_of(space, start, end) {
-            Some(layout) => rows(Source { stored: &*self.stored, direction, fills_cache: true }, layout, start, end),
+        match self.table_of(space, start, end) {
+            Some(table) => rows(self.source(table, direction, true), &table.layout, start, end),
             None => self.stored.cursor(space, start, end, direction),
         }
     }
 
     fn cursor_uncached(&self, space: Space, start: &[u8], end: &[u8]) -> Result<Box<dyn Cursor + '_>, EngineError> {
-        let source = Source { stored: &*self.stored, direction: Direction::Forward, fills_cache: false };
-        match self.layout_of(space, start, end) {
-            Some(layout) => rows(source, layout, start, end),
+        match self.table_of(space, start, end) {
+            Some(table) => rows(self.source(table, Direction::Forward, false), &table.layout, start, end),
             None => self.stored.cursor_uncached(space, start, end),
         }
     }

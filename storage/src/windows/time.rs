@@ -6,6 +6,8 @@ use std::ops::Range;
 pub(super) type Place = u128;
 
 pub(super) const ALL_PLACES: Range<Place> = 0..1 << 72;
+/// Descending components have the places from here on.
+const HALF: Place = ALL_PLACES.end / 2;
 
 const DAY_S: i64 = 86_400;
 /// Numbers count as times from 2005 to 2099, in seconds since 1970. No number is then such a time in two units.
@@ -60,30 +62,62 @@ pub(super) fn first_key(place: Place) -> Vec<u8> {
     key
 }
 
-/// The period of `length_s` around a place, with its times. For a place that is no time, all places up to the next times.
-pub(super) fn period_around(place: Place, length_s: i64) -> (Range<Place>, Option<Range<i64>>) {
-    const HALF: Place = ALL_PLACES.end / 2;
-    if place >= HALF {
-        // A descending component is inverted.
-        let (places, times_s) = period_around(ALL_PLACES.end - 1 - place, length_s);
-        return (ALL_PLACES.end - places.end..ALL_PLACES.end - places.start, times_s);
-    }
+/// The unit of a place that is a time, and otherwise the places up to the next times.
+fn unit_of(place: Place) -> Result<usize, Range<Place>> {
     let mut after = 0;
-    for unit in UNITS {
+    for (index, unit) in UNITS.iter().enumerate() {
         let years = unit.places(&YEARS_S);
-        if place < years.start {
-            return (after..years.start, None);
-        }
         if place < years.end {
-            let at_s = ((place - unit.epoch) * DAY_S as u128 / unit.places_per_day) as i64;
-            let length_s = (length_s / unit.step_s).max(1) * unit.step_s;
-            let start_s = at_s - at_s % length_s;
-            let times_s = start_s.max(YEARS_S.start)..(start_s + length_s).min(YEARS_S.end);
-            return (unit.places(&times_s), Some(times_s));
+            return if place < years.start { Err(after..years.start) } else { Ok(index) };
         }
         after = years.end;
     }
-    (after..HALF, None)
+    Err(after..HALF)
+}
+
+/// A number for the way in which a place writes its time.
+pub(super) fn spelling_of(place: Place) -> Option<usize> {
+    unit_of(place.min(ALL_PLACES.end - 1 - place)).ok()
+}
+
+/// The places of the times that `choose` returns for the time at a place, and for the step of its unit. For a place that is no time, all
+/// places up to the next times.
+fn around(place: Place, choose: impl Fn(i64, i64) -> Range<i64>) -> (Range<Place>, Option<Range<i64>>) {
+    // A descending component is inverted.
+    let ascending = place.min(ALL_PLACES.end - 1 - place);
+    let (places, times_s) = match unit_of(ascending).map(|index| UNITS[index]) {
+        Ok(unit) => {
+            let at_s = ((ascending - unit.epoch) * DAY_S as u128 / unit.places_per_day) as i64;
+            let Range { start, end } = choose(at_s, unit.step_s);
+            let times_s = start.max(YEARS_S.start)..end.min(YEARS_S.end);
+            (unit.places(&times_s), Some(times_s))
+        }
+        Err(places) => (places, None),
+    };
+    (if place < HALF { places } else { ALL_PLACES.end - places.end..ALL_PLACES.end - places.start }, times_s)
+}
+
+fn period(at_s: i64, length_s: i64, step_s: i64) -> Range<i64> {
+    let length_s = (length_s / step_s).max(1) * step_s;
+    at_s - at_s % length_s..at_s - at_s % length_s + length_s
+}
+
+/// The period of `length_s` around a place, with its times.
+pub(super) fn period_around(place: Place, length_s: i64) -> (Range<Place>, Option<Range<i64>>) {
+    around(place, |at_s, step_s| period(at_s, length_s, step_s))
+}
+
+/// The same places, but a period beyond `near_s` extends over all times on that side. Each random id would otherwise have its own period.
+pub(super) fn span_around(place: Place, length_s: i64, near_s: &Range<i64>) -> Range<Place> {
+    let extended = |at_s: i64, step_s: i64| {
+        let period_at = |at_s: i64| period(at_s.clamp(0, YEARS_S.end), length_s, step_s);
+        match at_s {
+            _ if at_s < near_s.start => 0..period_at(near_s.start).end,
+            _ if at_s >= near_s.end => period_at(near_s.end).start..YEARS_S.end,
+            _ => period_at(at_s),
+        }
+    };
+    around(place, extended).0
 }
 
 #[cfg(test)]

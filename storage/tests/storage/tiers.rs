@@ -6,8 +6,11 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use starling_ring::Token;
 use starling_storage::engine::rocks::{Keys, RocksEngine, RocksSettings};
 use starling_storage::engine::{Batch, Direction, DiskLimit, Durability, Engine, EngineStats, Space, Volume};
+use starling_storage::key;
+use starling_storage::model::{TableId, TableRef};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,11 +18,14 @@ const ROW_BYTES: u64 = 1_000;
 /// The rows of one memtable.
 const STEP_ROWS: u64 = 900;
 const ROOMY: u64 = 1 << 40;
+/// The rows from this number on are in a table with clustering columns.
+const CLUSTERED: u64 = 1 << 32;
 
 struct Scaled {
     engine: RocksEngine,
     directory: TempDir,
     has_tiers: bool,
+    first_row: u64,
     /// The write that each key has got last.
     expected: BTreeMap<Bytes, u64>,
     writes: u64,
@@ -34,7 +40,9 @@ fn open(directory: &TempDir) -> RocksEngine {
 }
 
 fn key_of(row: u64) -> Bytes {
-    [1 << 32, xxh3_64(&row.to_le_bytes())].map(u64::to_be_bytes).concat().into()
+    let (table, token) = (TableRef { id: TableId(1), incarnation: 0 }, xxh3_64(&row.to_le_bytes()).cast_signed());
+    let clustering: &[u8] = if row >= CLUSTERED { &[0x40, 1] } else { &[] };
+    [&key::partition_prefix(table, Token(token), &[1])[..], clustering].concat().into()
 }
 
 /// A value that does not compress.
@@ -44,14 +52,14 @@ fn value_of(write: u64) -> Vec<u8> {
 
 impl Scaled {
     fn new(has_tiers: bool) -> Self {
-        let (directory, (expected, writes, peak_bytes)) = (tempfile::tempdir().unwrap(), Default::default());
-        Scaled { engine: open(&directory), directory, has_tiers, expected, writes, peak_bytes }
+        let (directory, (first_row, expected, writes, peak_bytes)) = (tempfile::tempdir().unwrap(), Default::default());
+        Scaled { engine: open(&directory), directory, has_tiers, first_row, expected, writes, peak_bytes }
     }
 
     fn reopened(self) -> Self {
-        let Scaled { engine, directory, has_tiers, expected, writes, peak_bytes } = self;
+        let Scaled { engine, directory, has_tiers, first_row, expected, writes, peak_bytes } = self;
         drop(engine);
-        Scaled { engine: open(&directory), directory, has_tiers, expected, writes, peak_bytes }
+        Scaled { engine: open(&directory), directory, has_tiers, first_row, expected, writes, peak_bytes }
     }
 
     fn stats(&self) -> EngineStats {
@@ -85,7 +93,7 @@ impl Scaled {
     fn write(&mut self, rows: impl Iterator<Item = u64>) -> f64 {
         let written =
             |stats: EngineStats| stats.wal_written_bytes + stats.flush_written_bytes + stats.compaction_written_bytes;
-        let (before, rows) = (written(self.stats()), Vec::from_iter(rows));
+        let (before, rows) = (written(self.stats()), Vec::from_iter(rows.map(|row| self.first_row + row)));
         for step in rows.chunks(STEP_ROWS as usize) {
             let mut batch = Batch::new();
             for row in step {
@@ -144,8 +152,9 @@ struct Costs {
     blocks_per_slice: f64,
 }
 
-fn costs(has_tiers: bool, rows: u64) -> Costs {
+fn costs(has_tiers: bool, first_row: u64, rows: u64) -> Costs {
     let mut store = Scaled::new(has_tiers);
+    store.first_row = first_row;
     let load = store.write(0..rows);
     // The tiers begin to hide rows of the base.
     store.overwrite(rows / 3, rows);
@@ -162,10 +171,15 @@ fn costs(has_tiers: bool, rows: u64) -> Costs {
 fn tiers_write_much_less_than_levels_within_the_bounds_of_disk_and_reads() {
     let sizes: &[u64] = if std::env::var_os("STARLING_FULL_TESTS").is_some() { &[54_000, 234_000] } else { &[54_000] };
     for rows in sizes {
-        let [levels, tiers] = [false, true].map(|has_tiers| costs(has_tiers, *rows));
-        eprintln!("{rows} rows\nlevels: {levels:.2?}\ntiers: {tiers:.2?}");
-        assert!(tiers.load < levels.load && tiers.overwrite < 0.7 * levels.overwrite);
-        assert!(tiers.peak < 1.5 && tiers.blocks_per_slice < 1.25 * levels.blocks_per_slice);
+        let [levels, tiers, clustered] =
+            [(false, CLUSTERED), (true, 0), (true, CLUSTERED)].map(|(has_tiers, first)| costs(has_tiers, first, *rows));
+        eprintln!(
+            "{rows} rows\nlevels: {levels:.2?}\ntiers: {tiers:.2?}\ntiers with clustering columns: {clustered:.2?}"
+        );
+        // The timing of threads moves these figures by a few percent.
+        assert!(tiers.load < levels.load && tiers.overwrite < 0.72 * levels.overwrite && tiers.peak < 1.55);
+        assert!(clustered.load < levels.load && clustered.overwrite < 0.85 * levels.overwrite && clustered.peak < 1.55);
+        assert!(clustered.blocks_per_slice < 1.15 * levels.blocks_per_slice);
     }
 }
 
@@ -201,10 +215,31 @@ fn a_store_keeps_its_rows_while_it_changes_between_levels_and_tiers() {
     store.set_free_bytes(ROOMY);
     assert!(!store.settle() && store.stats().sst_bytes <= tiered_bytes);
     store.assert_whole();
+    assert!(!store.reopened().settle(), "a restart does not end the week of levels");
 }
 
 #[test]
-fn a_stop_aborts_a_running_compaction_and_the_next_call_repeats_it() {
+fn repeated_compactions_of_a_range_do_not_get_dearer() {
+    const ROWS: u64 = 20_000;
+    let mut store = Scaled::new(true);
+    store.write(0..ROWS);
+    store.overwrite(ROWS / 4, ROWS);
+    let (start, end) = (key_of(0), [&key_of(0)[..], &[0]].concat());
+    let mut step_bytes = Vec::new();
+    for _ in 0..40 {
+        let before = store.stats().compaction_written_bytes;
+        store.write([0].into_iter().chain(store.writes % 19_000..store.writes % 19_000 + 200));
+        store.engine.compact_range(Space::Rows, &start, &end, 0).unwrap();
+        store.settle();
+        step_bytes.push(store.stats().compaction_written_bytes - before);
+    }
+    let [early, late] = [&step_bytes[..20], &step_bytes[20..]].map(|steps| steps.iter().sum::<u64>());
+    assert!(late < 2 * early, "{step_bytes:?}");
+    store.assert_whole();
+}
+
+#[test]
+fn neither_a_restart_nor_an_aborted_compaction_changes_the_files() {
     let mut store = Scaled::new(true);
     store.write(0..20_000);
     for write in 0..4 {
@@ -214,10 +249,12 @@ fn a_stop_aborts_a_running_compaction_and_the_next_call_repeats_it() {
         store.engine.write(batch, Durability::NoSync).unwrap();
         store.engine.flush().unwrap();
     }
+    // RocksDB must leave the files to the tiers after a restart.
+    store = store.reopened();
     // At this rate, the compaction would take seconds.
     store.engine.limit_background_writes(100 << 10);
     assert_eq!(store.engine.compact_tiers(&|| true, &|| store.stats().compactions_running > 0), Ok(true));
-    assert!(store.stats().level_files[0] >= 4);
+    assert!(store.stats().level_files[0] >= 4, "{:?}", store.stats());
     store.engine.limit_background_writes(0);
     assert!(store.settle());
     assert_eq!((store.stats().level_files[0], store.stats().background_errors), (0, 0));

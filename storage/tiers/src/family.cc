@@ -56,6 +56,7 @@ rust::Vec<SortedFile> list_files(rocksdb_t* db, Family* family) {
           .created_s = file.file_creation_time,
           .is_ingested = file.smallest_seqno == file.largest_seqno,
           .is_busy = file.being_compacted,
+          .is_sliced = false,
       });
     }
   }
@@ -95,7 +96,8 @@ void resume_compactions(rocksdb_t* db) { db->rep->ResumeAllCompactions(); }
 
 void set_background_jobs(rocksdb_t* db, int32_t jobs) {
   const Status status = db->rep->SetDBOptions({{"max_background_jobs", std::to_string(jobs)}});
-  if (!status.ok()) {
+  // RocksDB applies the option even if it cannot write its OPTIONS file.
+  if (!status.ok() && !status.IsIOError()) {
     throw std::runtime_error(status.ToString());
   }
 }

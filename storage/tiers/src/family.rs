@@ -26,6 +26,8 @@ mod bridge {
         is_ingested: bool,
         /// Whether a compaction is reading it.
         is_busy: bool,
+        /// Whether reads seek in it without a filter. The caller sets this.
+        is_sliced: bool,
     }
 
     /// How a compaction has ended.

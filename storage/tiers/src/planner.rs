@@ -19,9 +19,13 @@ const SETTLED_AFTER_S: u64 = 3_600;
 const AGE_MAX_S: u64 = 30 * 86_400;
 /// The usual number of slices. The merge of a slice needs free space of its size.
 const SLICES: u64 = 24;
-/// Slices get larger than this only if there would be more than `SLICES_MAX`. Each slice costs a move for each merge of level 0.
+/// Slices get larger than this only if there would be more than `SLICES_MAX`. Each merge of level 0 waits for a move in each slice.
 const SLICE_BYTES_MAX: u64 = 4 << 30;
-const SLICES_MAX: u64 = 256;
+const SLICES_MAX: u64 = 64;
+/// Tables with clustering columns get a third tier when the base has so many merges of level 0, and a fourth at ten times that.
+const ARRIVALS_FOR_TWO_RUNS: u64 = 50;
+/// Streamed tiers get this fraction of each merge into the base, so that streaming goes on beside saturating writers.
+const STREAMED_SHARE: u64 = 5;
 /// A cut is given up after so many rewritten files. A range tombstone can keep a file from ending at the cut.
 const CUT_ATTEMPTS_MAX: u8 = 12;
 /// Length of the ids of a table and of its time window at the start of a key.
@@ -74,7 +78,9 @@ pub struct Plan {
     pub tier_bytes: u64,
     /// By how much the tiers exceed their share.
     pub excess_bytes: u64,
-    /// The part of that excess which writes have caused, in units of 1/5 of a merge of level 0 or of 1/160 of the base, whichever is larger.
+    /// The part of that excess which streaming has caused, or which was there at the start.
+    pub streamed_bytes: u64,
+    /// The part that writes have caused, in units of 1/5 of a merge of level 0 or of 1/160 of the base, whichever is larger.
     pub debt: f64,
 }
 
@@ -87,6 +93,7 @@ pub struct Planner {
     arrival_bytes: u64,
     /// Written bytes that the tiers have beyond their share. Streaming adds none, so that it does not slow writers down.
     owed_bytes: u64,
+    streamed_bytes: u64,
     file_bytes_max: u64,
     cut_attempts: BTreeMap<Vec<u8>, u8>,
 }
@@ -94,7 +101,14 @@ pub struct Planner {
 impl Planner {
     /// `arrival_bytes` is the expected size of `flushed_files` files of level 0.
     pub fn new(flushed_files: usize, arrival_bytes: u64, file_bytes_max: u64) -> Self {
-        Planner { flushed_files, arrival_bytes, owed_bytes: 0, file_bytes_max, cut_attempts: BTreeMap::new() }
+        Planner {
+            flushed_files,
+            arrival_bytes,
+            owed_bytes: 0,
+            streamed_bytes: 0,
+            file_bytes_max,
+            cut_attempts: BTreeMap::new(),
+        }
     }
 
     /// The size of the files that compactions write.
@@ -110,7 +124,10 @@ impl Planner {
                 // A merge of streamed or of old files says little about the next merge.
                 self.arrival_bytes = (*written_bytes).max(self.arrival_bytes / 2);
             }
-            Reason::Base { tier_bytes } => self.owed_bytes = self.owed_bytes.saturating_sub(*tier_bytes),
+            Reason::Base { tier_bytes } => {
+                let paid_bytes = tier_bytes - self.streamed_bytes.min(tier_bytes / STREAMED_SHARE);
+                self.owed_bytes = self.owed_bytes.saturating_sub(paid_bytes);
+            }
             Reason::Cut(key) => *self.cut_attempts.entry(key.clone()).or_default() += 1,
             Reason::Move | Reason::Tiers => {}
         }
@@ -126,8 +143,10 @@ impl Planner {
         let slice_bytes = slice_bytes.max(self.arrival_bytes / 4).max(1);
         let excess_bytes = tier_bytes.saturating_sub((base_bytes as f64 * TIER_SHARE) as u64);
         self.owed_bytes = self.owed_bytes.min(excess_bytes);
+        self.streamed_bytes = excess_bytes - self.owed_bytes;
         let debt = self.owed_bytes as f64 / (self.arrival_bytes / 5).max(base_bytes / 160).max(1) as f64;
         let mut plan = Plan { slice_bytes, base_bytes, tier_bytes, excess_bytes, debt, ..Plan::default() };
+        plan.streamed_bytes = self.streamed_bytes;
 
         let mut slices = slices_of(files, slice_bytes);
         self.cut_attempts.retain(|key, _| slices.iter().any(|slice| slice.cuts.contains(&&key[..])));
@@ -168,7 +187,12 @@ impl Planner {
         let level_bytes = slice.level_bytes();
         let share = level_bytes[BASE] as f64 / base_bytes.max(1) as f64;
         let levels = |from: usize, to: usize| slice.files().filter(move |file| (from..=to).contains(&file.level));
-        match (next_step(&level_bytes, (self.arrival_bytes as f64 * share) as u64), slice.cuts.first()) {
+        // A lookup skips most runs by their filters, but a read of neighbouring rows seeks in all. So such rows get about as many runs as levels.
+        let runs_max = match slice.files().any(|file| file.is_sliced) {
+            true => 2 + (base_bytes / self.arrival_bytes.max(1) / ARRIVALS_FOR_TWO_RUNS * 10).max(1).ilog10() as usize,
+            false => BASE,
+        };
+        match (next_step(&level_bytes, (self.arrival_bytes as f64 * share) as u64, runs_max), slice.cuts.first()) {
             (Some(Step::Move { from, to }), _) => Some(Compaction::of(Reason::Move, levels(from, from), to)),
             (_, Some(cut)) => slice
                 .files()
@@ -176,7 +200,8 @@ impl Planner {
                 .map(|file| Compaction::of(Reason::Cut(cut.to_vec()), [file], file.level)),
             (Some(Step::Merge { to }), None) if !is_due => {
                 // Level 0 cannot be merged while level 1 is busy.
-                let is_long = to > 2 && level_bytes[1..=to].iter().sum::<u64>() > self.arrival_bytes;
+                let has_two_runs = level_bytes[2..to].iter().any(|bytes| *bytes > 0);
+                let is_long = has_two_runs && level_bytes[1..=to].iter().sum::<u64>() > self.arrival_bytes;
                 Some(Compaction::of(Reason::Tiers, levels(1 + usize::from(is_long), to), to))
             }
             _ => None,

@@ -24,21 +24,24 @@ pub(crate) enum Step {
     },
 }
 
-/// `arrival_bytes` is the size that a merge of level 0 would add to this slice if writes were spread evenly.
-pub(crate) fn next_step(level_bytes: &[u64; LEVELS], arrival_bytes: u64) -> Option<Step> {
+/// `arrival_bytes` is the size that a merge of level 0 would add to this slice if writes were spread evenly. The slice may have `runs_max` runs
+/// between level 1 and the base.
+pub(crate) fn next_step(level_bytes: &[u64; LEVELS], arrival_bytes: u64, runs_max: usize) -> Option<Step> {
     if level_bytes[1] == 0 {
         return None;
     }
-    if let Some(free) = (2..BASE).find(|level| level_bytes[*level] == 0) {
+    let runs = Vec::from_iter((1..BASE).filter(|level| level_bytes[*level] > 0));
+    if let Some(free) = (2..BASE).find(|level| level_bytes[*level] == 0 && runs.len() <= runs_max) {
         let to = (free..BASE).take_while(|level| level_bytes[*level] == 0).last()?;
         return Some(Step::Move { from: free - 1, to });
     }
     let newest = level_bytes[1] as f64;
-    let order = |level: usize| {
-        let (depth, factorial) = ((level - 1) as f64, (1..level).product::<usize>() as f64);
-        (level_bytes[level] as f64 / newest * factorial).powf(1.0 / depth) - (depth - 1.0) / 2.0
+    let order = |index: usize| {
+        let (depth, factorial) = (index as f64, (1..=index).product::<usize>() as f64);
+        (level_bytes[runs[index]] as f64 / newest * factorial).powf(1.0 / depth) - (depth - 1.0) / 2.0
     };
-    let to = (3..BASE).take_while(|level| order(*level) <= order(level - 1) + ORDER_TOLERANCE).last().unwrap_or(2);
+    let last = (2..runs.len()).take_while(|index| order(*index) <= order(index - 1) + ORDER_TOLERANCE).last();
+    let to = runs[last.unwrap_or(1)];
     // Each merge of level 0 rewrites level 1. That is cheaper than a large merge until it has cost about as much.
     let merged_bytes: u64 = level_bytes[1..=to].iter().sum();
     (newest * newest * ARRIVALS_AT_ONCE >= arrival_bytes as f64 * merged_bytes as f64).then_some(Step::Merge { to })
@@ -54,7 +57,7 @@ mod tests {
         for _ in 0..arrivals {
             written += levels[1];
             levels[1] += 1;
-            while let Some(step) = next_step(&levels, 1) {
+            while let Some(step) = next_step(&levels, 1, 4) {
                 match step {
                     Step::Move { from, to } => levels[to] = std::mem::take(&mut levels[from]),
                     Step::Merge { to } => {
@@ -78,7 +81,13 @@ mod tests {
     }
 
     #[test]
+    fn a_slice_with_its_most_runs_merges_although_levels_are_free() {
+        assert_eq!(next_step(&[0, 1, 0, 0, 1, 9, 0], 1, 3), Some(Step::Move { from: 1, to: 3 }));
+        assert_eq!(next_step(&[0, 1, 0, 0, 1, 9, 0], 1, 2), Some(Step::Merge { to: 4 }));
+    }
+
+    #[test]
     fn a_trickle_does_not_rewrite_large_tiers() {
-        assert_eq!(next_step(&[0, 1, 100, 10_000, 10_000, 10_000, 0], 30), None);
+        assert_eq!(next_step(&[0, 1, 100, 10_000, 10_000, 10_000, 0], 30, 4), None);
     }
 }

@@ -8,6 +8,8 @@ use super::{Table, TableRole};
 /// Cassandra's defaults. DESCRIBE shows this chunk length for every table, so it counts as no wish.
 const DEFAULT_CHUNK_KIB: i64 = 16;
 const DEFAULT_ZSTANDARD_LEVEL: i64 = 3;
+/// The files of a window cost about as much as purging so many bytes row by row. `min_sstable_size` can lower it.
+const WINDOW_BYTES_MIN: u32 = 256 << 10;
 
 impl Table {
     /// How the table is stored, from format version 8 on.
@@ -16,6 +18,8 @@ impl Table {
         let mut stored = StorageOptions::default();
         if self.role() == TableRole::User {
             (stored.grace_s, stored.window_s) = (Some(self.tombstone_grace_s()), self.window_s());
+            let given = self.sub_option("compaction", "min_sstable_size").and_then(|size| size.trim().parse().ok());
+            stored.window_bytes_min = given.unwrap_or(u32::MAX).min(WINDOW_BYTES_MIN);
         } else if self.role() != TableRole::ViewEntries {
             return stored;
         }
@@ -34,13 +38,19 @@ impl Table {
         stored
     }
 
+    /// Whether the table has the compaction strategy of time series.
+    #[doc(hidden)]
+    pub fn asks_for_windows(&self) -> bool {
+        self.sub_option("compaction", "class").is_some_and(|class| class.ends_with("TimeWindowCompactionStrategy"))
+    }
+
     /// The wanted length of a time window in seconds, if the table can have windows.
     pub(super) fn window_s(&self) -> Option<u32> {
         use CqlType::{BigInt, Date, Int, TimeUuid, Timestamp, Uuid};
         let given = |key: &str| self.sub_option("compaction", key);
-        given("class").filter(|class| class.ends_with("TimeWindowCompactionStrategy"))?;
         self.clustering()
             .first()
+            .filter(|_| self.asks_for_windows())
             .filter(|first| matches!(first.cql_type, Timestamp | TimeUuid | Uuid | Date | BigInt | Int))?;
         let unit_s: u32 = match given("compaction_window_unit").as_deref() {
             Some("MINUTES") => 60,

@@ -133,7 +133,7 @@ pub(super) const REPORTS: &[Definition] = &[
         "CREATE TABLE table_storage (
             keyspace_name text, table_name text, data_bytes bigint, disk_bytes bigint, compression_ratio double,
             windows bigint, windows_limit bigint, expired_bytes bigint, expired_waits_for text, measured_at timestamp,
-            PRIMARY KEY (keyspace_name, table_name))",
+            no_windows_because text, PRIMARY KEY (keyspace_name, table_name))",
     ),
     report(
         87,

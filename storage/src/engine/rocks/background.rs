@@ -143,12 +143,14 @@ impl RocksEngine {
 
     fn backlog(&self) -> Backlog {
         let memtables = Vec::from_iter(self.values_of(properties::NUM_IMMUTABLE_MEM_TABLE));
+        let pending = self.pending_compactions();
         let mut backlog = Backlog {
             memtables: memtables.iter().copied().max().unwrap_or(0),
             last_room_bytes: (memtables.get(Space::Rows.index()) >= Some(&(MEMTABLES - 1)))
                 .then(|| self.memtable_room_bytes()),
-            level_bytes: self.pending_compaction_bytes().0,
-            tier_debt: self.tiers.backlog.lock().map_or(0.0, |(_, debt)| debt),
+            level_bytes: pending.level_bytes,
+            new_level_bytes: pending.new_level_bytes,
+            tier_debt: pending.tiers.debt,
             has_much_garbage: self.separation.is_behind.load(Ordering::Relaxed),
             ..Backlog::default()
         };

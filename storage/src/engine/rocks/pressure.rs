@@ -29,6 +29,8 @@ pub(super) struct Backlog {
     pub written_files: u64,
     /// Estimated size of what levels have to compact, in bytes.
     pub level_bytes: u64,
+    /// The part of that which the present writers have caused.
+    pub new_level_bytes: u64,
     /// By how much the tiers are behind the writers, in files.
     pub tier_debt: f64,
     /// Whether the garbage in blob files grows faster than it is collected.
@@ -37,7 +39,7 @@ pub(super) struct Backlog {
 
 impl Backlog {
     fn pressure(self, files: u64) -> f64 {
-        (files as f64).max(USUAL + self.tier_debt).max(self.level_bytes as f64 / LEVEL_BYTES_PER_FILE as f64)
+        (files as f64).max(USUAL + self.tier_debt).max(self.new_level_bytes as f64 / LEVEL_BYTES_PER_FILE as f64)
     }
 
     /// The limit of flushes and compactions, in bytes per second. `steady` applies while they keep up.
@@ -78,8 +80,10 @@ mod tests {
     }
 
     #[test]
-    fn ingested_files_and_a_full_disk_slow_no_writer_down() {
+    fn ingested_files_a_full_disk_and_the_end_of_tiers_slow_no_writer_down() {
         assert_eq!(Backlog { written_files: 3, ..files(90) }.writers_limit(true), None);
         assert_eq!(files(90).writers_limit(false), None);
+        let after_tiers = Backlog { level_bytes: 350 << 30, ..files(0) };
+        assert_eq!((after_tiers.background_limit(50), after_tiers.writers_limit(true)), (None, None));
     }
 }

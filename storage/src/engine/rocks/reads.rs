@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use rocksdb::{DBPinnableSlice, DBRawIterator, ErrorKind, ReadOptions, ReadTier};
+use starling_file_index::newest::Probe;
+use starling_model::key;
 
 use super::RocksEngine;
 use super::errors::engine_error;
 use super::large_values::{BothParts, whole_row};
-use super::tombstone_runs::{REPORTED_STEPS_MIN, TombstoneRuns, steps_of_thread};
+use super::tombstone_runs::{REPORTED_STEPS_MIN, steps_of_thread};
 use crate::engine::{Cursor, Direction, EngineError, Snapshot, Space};
 
 /// Options of reads that go no further than `tier`.
@@ -70,15 +72,14 @@ impl RocksSnapshot<'_> {
         };
         let cursor = |iterator| {
             let next = if start < end { Next::First } else { Next::End };
-            let (runs, bounds) = (&self.engine.tombstone_runs, [start, end].concat());
             Box::new(RocksCursor {
                 iterator,
                 direction,
                 next,
                 space,
-                bounds,
+                bounds: [start, end].concat(),
                 start_length: start.len(),
-                runs,
+                snapshot: self,
                 earlier_steps: steps_of_thread(),
             })
         };
@@ -126,7 +127,7 @@ struct RocksCursor<'a> {
     /// The start key, followed by the end key.
     bounds: Vec<u8>,
     start_length: usize,
-    runs: &'a TombstoneRuns,
+    snapshot: &'a RocksSnapshot<'a>,
     /// The thread's steps over tombstones before this cursor was made.
     earlier_steps: u64,
 }
@@ -142,7 +143,7 @@ impl Drop for RocksCursor<'_> {
                 Direction::Reverse => (reached.unwrap_or(start), end),
             };
             if start < end {
-                self.runs.report(self.space, start.to_vec()..end.to_vec(), steps);
+                self.snapshot.engine.tombstone_runs.report(self.space, start.to_vec()..end.to_vec(), steps);
             }
         }
     }
@@ -177,6 +178,28 @@ impl Cursor for RocksCursor<'_> {
 
     fn seek(&mut self, key: &[u8]) {
         self.next = Next::Seek(key.to_vec());
+    }
+
+    fn skip_shadowed(&mut self, bound: &[u8], timestamp_us: i64) {
+        let (RocksSnapshot { engine, tier, snapshot }, row) = (self.snapshot, self.key());
+        let (Ok(length), Ok(family)) = (key::partition_length(row), engine.family(Space::Rows)) else { return };
+        let ((first, last), after) = (self.bounds.split_at(self.start_length), key::successor(row));
+        let is_reversed = self.direction == Direction::Reverse;
+        let (start, end) = if is_reversed { (bound.max(first), row) } else { (&after[..], bound.min(last)) };
+        let probe = Probe {
+            partition: &row[..length],
+            start,
+            end,
+            timestamp_us,
+            is_reversed,
+            sequence: snapshot.sequence_number(),
+        };
+        if *tier == ReadTier::All
+            && start < end
+            && let Some(key) = probe.skip_to(&engine.db, family)
+        {
+            self.next = Next::Seek(key);
+        }
     }
 
     fn key(&self) -> &[u8] {

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use rocksdb::{Options, ReadOptions, SliceTransform};
 use starling_file_index::rows::{Codec, TableRule, TableRules};
+use starling_model::expiry::newest_timestamp_us;
 use starling_model::key;
 use starling_model::table_options::BlockOptions;
 
@@ -36,6 +37,11 @@ fn is_in_window(key: &[u8]) -> bool {
     key.first_chunk().is_some_and(|table| u64::from_be_bytes(*table) as u32 >= FIRST_WINDOW)
 }
 
+/// Whether a row has a clustering key, and no filter lists its partition.
+pub(super) fn is_sliced(key: &[u8]) -> bool {
+    !is_in_window(key) && partition_of(key).len() < key.len()
+}
+
 fn partition_of(key: &[u8]) -> &[u8] {
     &key[..key::partition_length(key).unwrap_or(key.len())]
 }
@@ -43,6 +49,7 @@ fn partition_of(key: &[u8]) -> &[u8] {
 /// Completes the options of rows. The filters of windows also list partitions, so that a slice skips the windows without its partition.
 pub(super) fn apply(rules: &TableRules, options: &mut Options) {
     rules.apply(options);
+    starling_file_index::newest::record(options, |row| newest_timestamp_us(row).unwrap_or(i64::MAX));
     options.set_prefix_extractor(SliceTransform::create("starling.windows.1", partition_of, Some(is_in_window)));
 }
 

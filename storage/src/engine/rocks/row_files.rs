@@ -110,8 +110,8 @@ impl RowFiles for RocksEngine {
 
     /// A file that overlaps recent writes lands in level 0.
     fn room(&self) -> usize {
-        let (level_bytes, tier_bytes) = self.pending_compaction_bytes();
-        let is_behind = level_bytes + tier_bytes >= PENDING_BYTES_MAX;
+        let pending = self.pending_compactions();
+        let is_behind = pending.new_level_bytes + pending.tiers.streamed_bytes >= PENDING_BYTES_MAX;
         let room =
             if is_behind { 0 } else { FLUSHED_FILES_MAX.saturating_sub(self.most_flushed_files()).min(FILES_AT_ONCE) };
         if room == 0 {

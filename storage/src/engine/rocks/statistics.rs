@@ -15,14 +15,14 @@ impl RocksEngine {
     pub(super) fn statistics(&self) -> EngineStats {
         let ticker = |ticker| self.options.get_ticker_count(ticker);
         let files_at = |level| self.sum_of(&properties::num_files_at_level(level));
-        let (level_bytes, tier_bytes) = self.pending_compaction_bytes();
+        let pending = self.pending_compactions();
         EngineStats {
             memtable_bytes: self.sum_of(properties::CUR_SIZE_ALL_MEM_TABLES),
             memtables_waiting: self.sum_of(properties::NUM_IMMUTABLE_MEM_TABLE),
             flushes_running: self.shared(properties::NUM_RUNNING_FLUSHES),
             compactions_running: self.shared(properties::NUM_RUNNING_COMPACTIONS)
                 + self.tiers.running.load(Ordering::Relaxed),
-            compaction_pending_bytes: level_bytes + tier_bytes,
+            compaction_pending_bytes: pending.level_bytes + pending.tiers.excess_bytes,
             is_write_stopped: self.shared(properties::IS_WRITE_STOPPED) > 0,
             delayed_write_rate_bytes: self.background.writers_bytes_per_s.load(Ordering::Relaxed),
             stalled_us: ticker(Ticker::StallMicros) + self.background.delayed_us.load(Ordering::Relaxed),

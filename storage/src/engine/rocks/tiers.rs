@@ -9,8 +9,9 @@ use parking_lot::Mutex;
 use rocksdb::properties;
 use starling_tiers::{Compaction, Error, Family, Outcome, Plan, Planner};
 
-use super::RocksEngine;
 use super::errors::shim_error;
+use super::row_blocks::is_sliced;
+use super::{RocksEngine, tier_marker};
 use crate::engine::{EngineError, Space};
 
 /// Tiers begin when the last level is this many times as large as a merge of level 0. They end at half of that size.
@@ -30,20 +31,46 @@ const PLAN_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct Tiers {
     /// Locked for as long as compactions run.
     state: Mutex<State>,
-    /// The last plan's excess in bytes, and its debt. `None` while RocksDB chooses the compactions.
-    pub(super) backlog: Mutex<Option<(u64, f64)>>,
+    /// `None` while RocksDB chooses the compactions.
+    backlog: Mutex<Option<TierBacklog>>,
+    /// The part of RocksDB's backlog that a restart or the end of the tiers has left. It only shrinks, and slows no writer down.
+    inherited_bytes: AtomicU64,
     /// The number of running compactions.
     pub(super) running: AtomicU64,
     /// Disk space that RocksDB still reserves for moved files, in bytes.
     reserved_bytes: AtomicU64,
 }
 
+impl Tiers {
+    /// With `is_resumed`, the store was opened without RocksDB's compactions of rows.
+    pub(super) fn new(is_resumed: bool) -> Self {
+        let state = Mutex::new(State { is_resumed, ..State::default() });
+        Tiers { state, inherited_bytes: u64::MAX.into(), ..Tiers::default() }
+    }
+}
+
+/// The figures of the last [`Plan`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TierBacklog {
+    pub excess_bytes: u64,
+    pub streamed_bytes: u64,
+    pub debt: f64,
+}
+
+/// What compactions still have to rewrite. Sizes are estimates in bytes.
+pub(super) struct Pending {
+    /// In the spaces that have levels.
+    pub level_bytes: u64,
+    /// The part of that which has arisen since the start, and since the tiers ended.
+    pub new_level_bytes: u64,
+    pub tiers: TierBacklog,
+}
+
 #[derive(Default)]
 struct State {
     /// `None` while RocksDB chooses the compactions.
     planner: Option<Planner>,
-    /// When the tiers ended for lack of space, or after a failure.
-    ended_at: Option<Instant>,
+    is_resumed: bool,
     /// The version of the files at the last plan, and its time.
     planned: Option<(u64, Instant)>,
     /// The present `max_compaction_bytes`. RocksDB rewrites a file instead of moving it if the next level has more than that below it.
@@ -68,18 +95,23 @@ impl RocksEngine {
             return Ok(false);
         };
         self.release_reservation(family, 0);
-        state.ended_at.take_if(|_| !is_enabled());
+        if !is_enabled() {
+            tier_marker::forget_levels(&self.path);
+        }
         let is_wanted =
             |state: &State| is_enabled() && self.is_large_for_tiers(state) && self.has_space_for_tiers(state);
-        if state.planner.is_none() && is_wanted(&state) {
+        if state.is_resumed || state.planner.is_none() && is_wanted(&state) {
             self.begin_tiers(&mut state, family)?;
         }
         if state.planner.is_none() {
             return Ok(false);
         }
-        let outcome = std::thread::scope(|scope| self.run_plans(scope, &mut state, family, (&is_wanted, must_stop)));
+        let outcome = std::thread::scope(|scope| self.run_plans(scope, &mut state, family, &is_wanted, must_stop));
         if outcome != Ok(true) {
-            state.ended_at = (is_enabled() && self.is_large_for_tiers(&state)).then(Instant::now);
+            tier_marker::note_levels(&self.path);
+            if !is_enabled() || !self.is_large_for_tiers(&state) {
+                tier_marker::forget_levels(&self.path);
+            }
             self.end_tiers(&mut state, family)?;
         }
         outcome
@@ -99,7 +131,7 @@ impl RocksEngine {
         let share = if state.planner.is_some() { SPACE_SHARE_TO_STAY } else { SPACE_SHARE_TO_BEGIN };
         disk.room_bytes().saturating_add(upper.iter().sum()) as f64 >= share * *base_bytes as f64
             && disk.spare_bytes() > 0
-            && state.ended_at.is_none_or(|at| at.elapsed() >= LEVELS_FOR)
+            && (state.planner.is_some() || tier_marker::levels_age(&self.path).is_none_or(|age| age >= LEVELS_FOR))
     }
 
     /// Compactions that may run beside the short one.
@@ -113,25 +145,36 @@ impl RocksEngine {
         family.set_background_jobs(self.settings.background_jobs.max(2) + 2).map_err(|error| shim_error(&error))?;
         let flushed_files = shape.flushed_files(Space::Rows, &self.settings) as usize;
         state.planner = Some(Planner::new(flushed_files, shape.flushed_bytes(&self.settings), shape.file_bytes()));
-        (state.planned, state.compaction_bytes) = (None, shape.compaction_bytes());
+        (state.planned, state.compaction_bytes, state.is_resumed) = (None, shape.compaction_bytes(), false);
         tracing::info!("rows are compacted in tiers from now on");
-        self.set_row_option("disable_auto_compactions", "true")
+        tier_marker::note_tiers(&self.path);
+        // With this multiplier, a compaction of a range merges level 0 into level 1, and not into a large tier.
+        self.set_row_options(&[("disable_auto_compactions", "true"), ("max_bytes_for_level_multiplier", "1")])
     }
 
     fn end_tiers(&self, state: &mut State, family: Family<'_>) -> Result<(), EngineError> {
-        self.set_row_option("disable_auto_compactions", "false")?;
-        self.set_row_option("max_compaction_bytes", &self.background.disk.shape.compaction_bytes().to_string())?;
-        family.set_background_jobs(self.settings.background_jobs.max(2)).map_err(|error| shim_error(&error))?;
         self.table_rules.set_boundaries(Vec::new());
+        self.resume_levels()?;
         state.planner = None;
-        *self.tiers.backlog.lock() = None;
+        let mut backlog = self.tiers.backlog.lock();
+        *backlog = None;
+        self.tiers.inherited_bytes.store(u64::MAX, Ordering::Relaxed);
+        drop(backlog);
         tracing::info!("rows are compacted in levels from now on, which needs less disk space");
-        Ok(())
+        family.set_background_jobs(self.settings.background_jobs.max(2)).map_err(|error| shim_error(&error))
+    }
+
+    fn resume_levels(&self) -> Result<(), EngineError> {
+        self.set_row_options(&[
+            ("disable_auto_compactions", "false"),
+            ("max_bytes_for_level_multiplier", "10"),
+            ("max_compaction_bytes", &self.background.disk.shape.compaction_bytes().to_string()),
+        ])
     }
 
     /// RocksDB applies an option even if it cannot write its OPTIONS file, which no store reads.
-    fn set_row_option(&self, name: &str, value: &str) -> Result<(), EngineError> {
-        match self.db.set_options_cf(self.family(Space::Rows)?, &[(name, value)]) {
+    fn set_row_options(&self, options: &[(&str, &str)]) -> Result<(), EngineError> {
+        match self.db.set_options_cf(self.family(Space::Rows)?, options) {
             Err(error) if error.kind() != rocksdb::ErrorKind::IOError => Err(super::engine_error(&error)),
             _ => Ok(()),
         }
@@ -143,10 +186,12 @@ impl RocksEngine {
         scope: &'scope Scope<'scope, 'env>,
         state: &mut State,
         family: Family<'env>,
-        (is_wanted, must_stop): (&dyn Fn(&State) -> bool, &dyn Fn() -> bool),
+        is_wanted: &dyn Fn(&State) -> bool,
+        must_stop: &dyn Fn() -> bool,
     ) -> Result<bool, EngineError> {
         let ((ended, outcomes), mut verdict) = (mpsc::channel(), Ok(true));
         let mut running = Running { scope, ended, compactions: Vec::new() };
+        let mut has_levels = false;
         loop {
             verdict = verdict.and_then(|may_stay| self.check().map(|()| may_stay && is_wanted(state)));
             if must_stop() && !running.compactions.is_empty() {
@@ -159,6 +204,9 @@ impl RocksEngine {
             }
             if running.compactions.is_empty() {
                 return verdict;
+            } else if verdict != Ok(true) && !has_levels {
+                // Level 0 must not wait for a long compaction.
+                has_levels = self.resume_levels().is_ok();
             }
             let Ok((compaction, outcome)) = outcomes.recv_timeout(LOOK_INTERVAL) else { continue };
             running.compactions.retain(|(other, _)| *other != compaction);
@@ -186,6 +234,7 @@ impl RocksEngine {
             return Ok(());
         }
         let (mut files, now_s) = (family.files(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+        files.iter_mut().for_each(|file| file.is_sliced = is_sliced(&file.first) || is_sliced(&file.last));
         loop {
             let Some(planner) = &mut state.planner else { return Ok(()) };
             // RocksDB does not know yet of a compaction whose thread has just started.
@@ -222,10 +271,11 @@ impl RocksEngine {
 
     fn follow_plan(&self, state: &mut State, plan: Plan) -> Result<(), EngineError> {
         self.table_rules.set_boundaries(plan.boundaries);
-        *self.tiers.backlog.lock() = Some((plan.excess_bytes, plan.debt));
+        let Plan { excess_bytes, streamed_bytes, debt, .. } = plan;
+        *self.tiers.backlog.lock() = Some(TierBacklog { excess_bytes, streamed_bytes, debt });
         if state.compaction_bytes < 3 * plan.slice_bytes {
             state.compaction_bytes = 5 * plan.slice_bytes;
-            self.set_row_option("max_compaction_bytes", &state.compaction_bytes.to_string())?;
+            self.set_row_options(&[("max_compaction_bytes", &state.compaction_bytes.to_string())])?;
         }
         Ok(())
     }
@@ -237,12 +287,18 @@ impl RocksEngine {
         }
     }
 
-    /// Estimated size of what compactions still have to rewrite, in bytes: in the spaces that have levels, and in tiers.
-    pub(super) fn pending_compaction_bytes(&self) -> (u64, u64) {
+    pub(super) fn pending_compactions(&self) -> Pending {
+        // Locked throughout, so that an estimate without the rows cannot use up what the end of the tiers leaves.
+        let tiers = self.tiers.backlog.lock();
         let estimates = self.values_of(properties::ESTIMATE_PENDING_COMPACTION_BYTES).enumerate();
-        let excess_bytes = self.tiers.backlog.lock().map(|(excess_bytes, _)| excess_bytes);
         // RocksDB would want to move all tiers into the last level.
-        let of_levels = estimates.filter(|(space, _)| excess_bytes.is_none() || *space != Space::Rows.index());
-        (of_levels.map(|(_, bytes)| bytes).sum(), excess_bytes.unwrap_or(0))
+        let of_levels = estimates.filter(|(space, _)| tiers.is_none() || *space != Space::Rows.index());
+        let level_bytes: u64 = of_levels.map(|(_, bytes)| bytes).sum();
+        let inherited_bytes = self.tiers.inherited_bytes.fetch_min(level_bytes, Ordering::Relaxed);
+        Pending {
+            level_bytes,
+            new_level_bytes: level_bytes.saturating_sub(inherited_bytes),
+            tiers: tiers.unwrap_or_default(),
+        }
     }
 }

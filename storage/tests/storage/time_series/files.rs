@@ -7,9 +7,10 @@ use proptest::prelude::*;
 use starling_ring::Token;
 use starling_storage::engine::rocks::{RocksEngine, RocksSettings};
 use starling_storage::engine::{Durability, Engine, Space};
-use starling_storage::model::{ReadCommand, ReadTarget};
+use starling_storage::model::{CellContent, ReadCommand, ReadTarget};
 use starling_storage::store::Store;
 use starling_storage::table_options::StorageOptions;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{START_S, TTL_S, clustering, model, mutation, open, options, purge, row};
 use crate::common::{TABLE, read_all};
@@ -61,6 +62,35 @@ fn stored_files_follow_new_options_after_a_restart() {
         store.follow_block_options().unwrap();
         assert_eq!(store.reclaim_backlog().ranges, 0);
     }
+}
+
+#[test]
+fn rows_with_many_columns_and_a_text_are_as_small_as_with_zstandard() {
+    let wide_row = |at_ms: i64| {
+        let (mut wide, random) =
+            (row(at_ms * 1_000, TTL_S, 0), |salt: i64| xxh3_64(&(at_ms << 8 | salt).to_be_bytes()));
+        wide.columns.extend((1..30).flat_map(|column| row(at_ms * 1_000, TTL_S, column).columns));
+        let words = (0..40)
+            .map(|word| ["request ", "served ", "in ", "cache ", "miss ", "upstream "][random(word) as usize % 6]);
+        let text = String::from_iter(words).into_bytes();
+        for (column, data) in (0..).zip(&mut wide.columns) {
+            if let CellContent::Live { value, .. } = &mut data.cells[0].content {
+                *value =
+                    if column == 0 { text.clone() } else { (random(100 + column) % 16).to_be_bytes().to_vec() }.into();
+            }
+        }
+        (clustering(at_ms, false), wide)
+    };
+    let [usual, zstandard] = [None, Some(3)].map(|level| {
+        let (directory, mut options) = (tempfile::tempdir().unwrap(), options(None));
+        (options.blocks.zstandard_level, options.blocks.has_clustering) = (level, level.is_none());
+        let store = open(rocks(directory.path()), options);
+        let rows = (0..3_000).map(|number| wide_row(START_S * 1_000 + number));
+        store.commit(&[mutation(1, rows.collect())], Durability::NoSync).unwrap();
+        store.flush().unwrap();
+        store.engine().space_bytes(Space::Rows) / 3_000
+    });
+    assert!(usual <= zstandard, "{usual} and {zstandard} bytes for a row");
 }
 
 #[test]

@@ -6,10 +6,14 @@ mod damage;
 #[cfg(feature = "rocksdb")]
 mod files;
 #[cfg(feature = "rocksdb")]
+mod habits;
+#[cfg(feature = "rocksdb")]
 mod lengths;
 mod model;
 #[cfg(feature = "rocksdb")]
 mod restoring;
+#[cfg(feature = "rocksdb")]
+mod shadowed;
 #[cfg(feature = "rocksdb")]
 mod splicing;
 

@@ -67,7 +67,7 @@ fn streamed_tiers_are_no_debt_of_the_writers() {
     planner.note_done(&Compaction::of(Reason::Flushed { written_bytes: 4_000 }, [], 1));
     assert_eq!(planner.plan(&files, NOW_S).debt, 5.0);
     planner.note_done(&Compaction::of(Reason::Base { tier_bytes: 4_000 }, [], BASE));
-    assert_eq!(planner.plan(&files, NOW_S).debt, 0.0);
+    assert_eq!(planner.plan(&files, NOW_S).debt, 1.0, "a fifth of the merge has counted for the streamed tiers");
 }
 
 #[test]

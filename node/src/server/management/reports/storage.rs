@@ -22,10 +22,19 @@ pub(super) fn rows(reports: &Reports, cluster: &ClusterState) -> Vec<ReportRow> 
             ("expired_bytes", measured(found.total.expired_bytes)),
             ("expired_waits_for", obstacle(reports, cluster, table, &found.total).into()),
             ("measured_at", found.at_ms.map(Fact::Time).into()),
+            ("no_windows_because", window_obstacle(reports, table).map(str::to_owned).into()),
         ];
         super::tables::row(table, facts)
     };
     cluster.tables_and_views().map(|table| of_table(table)).collect()
+}
+
+/// The reason why a table that asks for time windows gets none.
+fn window_obstacle(reports: &Reports, table: &Table) -> Option<&'static str> {
+    if table.asks_for_windows() && table.storage_options().window_s.is_none() {
+        return Some("the table has no first clustering column whose type can be a time");
+    }
+    reports.world.store.window_obstacle(table.table)
 }
 
 /// The reason why the table's oldest expired data is still stored.

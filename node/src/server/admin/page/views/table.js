@@ -35,7 +35,7 @@ async function onEachNode(reported) {
 /** @type {Column[]} */
 const STORAGE = [
   ["Node", reporterLink], ["Compression ratio", "compression_ratio", String], ["Time windows", "windows", count],
-  ["Expired data", "expired_bytes", bytes], ["It waits for", "expired_waits_for"],
+  ["Expired data", "expired_bytes", bytes], ["It waits for", "expired_waits_for"], ["No windows because", "no_windows_because"],
 ];
 
 /** The schema of a table or of a materialized view. @type {(keyspace: string, name: string) => ReturnType<Panel["load"]>} */
