@@ -5,6 +5,7 @@ import time
 from ..database import Database, file_bytes
 from ..nodes import Cluster
 from ..scenario import INTERNALS, Run, scenario
+from ..watch import watched
 from ..workspace import ROOT, require
 from .clients import FLIGHTS, create_flights, flights_file
 
@@ -59,25 +60,29 @@ def large_values(run: Run, rounds: int = 4) -> None:
 
 @scenario()
 def at_size(run: Run, gb: int = 20, memory_mib: int = 1024, minutes: int = 20, only_cassandra: bool = False) -> None:
-    """One node with far more data than memory: the load, a restart, and reads and writes at half of saturation.
+    """One node with far more data than memory: the load, a restart, overwrites, and a mix at half of saturation.
 
     Starling runs in a cgroup. The harness does not limit Cassandra's memory, so start that node yourself.
     """
     rows = run.size(gb * 1_000_000)
-    flags = f"--workload mixed --keys {rows} --value-bytes 1000 --consistency one"
+    flags = f"--keys {rows} --value-bytes 1000 --consistency one"
 
     def counters(database: Database) -> tuple[float, int, float]:
         stalled_s = database.metric("engine_stalled_seconds_total") if isinstance(database, Cluster) else 0.0
         return database.cpu_s(), database.written_bytes(), stalled_s
 
-    def measure(database: Database, name: str, more: str, seconds: int) -> int:
-        before, began_s = counters(database), time.monotonic()
-        load = database.start_load(f"{flags} {more}", seconds).finish(may_fail="--rate" not in more)
+    def measure(database: Database, name: str, more: str, seconds: int, workload: str = "mixed") -> int:
+        with watched(database) as extremes:
+            before, began_s = counters(database), time.monotonic()
+            load = database.start_load(f"--workload {workload} {flags} {more}", seconds)
+            load.finish(may_fail="--rate" not in more)
         cpu_s, written, stalled_s = (now - then for now, then in zip(counters(database), before))
         count = rows if name == "load" else load.json["operations"]
+        writes = rows if name == "load" else load.json["latency_us"].get("write", {}).get("count", 0)
         figures = {"seconds": time.monotonic() - began_s, "CPU us with background work": cpu_s * 1e6 / count}
         figures |= {"stalled s": stalled_s, "MB written": written / 1e6, "failed": load.failed}
-        figures |= {"bytes written per byte": written / rows / 1000} if name == "load" else load.figures()
+        figures |= {"bytes written per byte": written / max(1, writes) / 1000, **extremes}
+        figures |= {} if name == "load" else load.figures()
         run.table("phase", "database").add(name, database.name, **figures)
         return load.part(0.5)
 
@@ -93,7 +98,10 @@ def at_size(run: Run, gb: int = 20, memory_mib: int = 1024, minutes: int = 20, o
             database.start(1)
             run.table("phase", "database").add("restart", database.name, seconds=time.monotonic() - began_s)
         else:
-            database.prepare(f"{flags} --skip-load")
+            database.prepare(f"--workload mixed {flags} --skip-load")
+        # The first half still fills the upper levels with overwritten rows.
+        for half in (1, 2):
+            measure(database, f"overwrites {half}", f"--skip-load --operations {rows // 2} --seed {half}", 0, "write")
         rate = measure(database, "saturation", "--skip-load", 60)
         for minute in range(1, minutes + 1):
             measure(
