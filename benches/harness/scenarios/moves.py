@@ -67,9 +67,11 @@ def timed(run: Run, cluster: Cluster, name: str, *receivers: int, load: str = ""
         results = writes.finish(may_fail=True).json
         # The file is written when the load ends.
         start_s = began_s - (writes.path.stat().st_mtime - results["elapsed_s"])
-        require(start_s + seconds < results["elapsed_s"], "the load has ended before the move")
         during = [each for each in results["samples"] if 0 < each["end_s"] - start_s < seconds + each["length_s"]]
         run.table("move").add(name, **writes_of(during), failed=writes.failed, not_sent=results["given_up"])
+        cause = "fell too far behind" if results["given_up"] else "ended"
+        served_s = results["elapsed_s"] - start_s
+        require(seconds < served_s, f"the load {cause} after {served_s:.0f} s of the move's {seconds:.0f} s")
 
 
 def verify(run: Run, cluster: Cluster, name: str, had_rows: float, had_writes: bool = False) -> None:
