@@ -365,7 +365,7 @@ settings! {
     /// need a [login](security.md#the-admin-api) to change anything.
     admin_on_loopback: bool = false;
 
-    /// Whether a large store uses [tiers](disk-space.md#tiers), which halve its disk writes and need more space.
+    /// Whether a large store uses [tiers](disk-space.md#tiers), which save disk writes and need more space.
     compaction_tiers_enabled: bool = true, scope Node;
 
     /// Whether streaming, restores, repair, index builds and compactions [slow down](membership.md#the-speed-of-streaming) while requests wait.
