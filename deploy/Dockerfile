@@ -3,7 +3,7 @@
 # The binary is built with profile-guided and link-time optimisation. `--build-arg BUILD=plain` builds a slower binary in less time.
 
 # Debian with Rust and a C++ compiler.
-ARG BUILD_BASE=docker.io/library/rust:1.95-bookworm
+ARG BUILD_BASE=docker.io/library/rust:1.100-bookworm
 # Needs only the C and C++ libraries of the same Debian release, and the CA certificates for TLS.
 ARG RUNTIME_BASE=gcr.io/distroless/cc-debian12
 

@@ -1,7 +1,5 @@
 """Lists what a program can rely on for each public item, as short texts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds every path by which a program can name an item. The input is rustdoc's JSON, with private items."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, NamedTuple

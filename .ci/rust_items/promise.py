@@ -1,7 +1,5 @@
 """The list of what the releases offered, and the rules for what has been added since."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from itertools import groupby
 from pathlib import Path

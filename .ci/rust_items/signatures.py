@@ -1,7 +1,5 @@
 """Writes the types and bounds of rustdoc's JSON as Rust, so that a stored signature outlasts the JSON's format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from .paths import Item, Json, Workspace

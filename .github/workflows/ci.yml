@@ -24,21 +24,28 @@ jobs:
         targets: [test test-slow, test-ecosystem, test-instructions, check deny released-items]
     # As root on Debian, make installs the missing tools. The fault tests need namespaces and FUSE.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Install Java and Maven for the drivers' tests
-        run: apt-get update && apt-get install -y --no-install-recommends default-jdk-headless maven
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
+      - name: Install Maven
+        run: apt-get update && apt-get install -y --no-install-recommends maven
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

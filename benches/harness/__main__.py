@@ -1,7 +1,5 @@
 """Measures Starling, alone or beside Apache Cassandra. benches/README.md has examples."""
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import inspect

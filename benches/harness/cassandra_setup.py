@@ -1,10 +1,13 @@
 """The jars, the settings and the command line of Cassandra, as its makers recommend them for new clusters."""
 
+import re
+import shlex
 import shutil
 import socket
+import subprocess
 from pathlib import Path
 
-from .workspace import CACHE, ROOT, Workspace
+from .workspace import CACHE, ROOT, Workspace, require
 
 # The directories with the pom.xml of each version.
 VERSIONS = {"cassandra": "tests/differential", "cassandra-6": "tests/differential/cassandra-6"}
@@ -60,6 +63,14 @@ def jars(space: Workspace, version: str) -> Path:
     return directory
 
 
+def java_17(space: Workspace) -> str:
+    """Returns the program that runs Cassandra, quoted for a shell."""
+    program = space.variables.get("CASSANDRA_JAVA") or "java"
+    version = subprocess.run([program, "--version"], capture_output=True, text=True, check=False).stdout
+    require(re.match(r"\S+ 17\b", version), f"`{program}` is not Java 17, which Cassandra needs. Set CASSANDRA_JAVA")
+    return shlex.quote(program)
+
+
 def configure(space: Workspace, version: str, folder: Path, host: str, ring: list[str], sync: str) -> tuple[str, str]:
     """Writes the files of one node of the ring. Returns the command of the node, and the command of nodetool."""
     settings = SETTINGS.replace("HOST", host).replace("SEED", ring[0]) + f"commitlog_sync: {sync}\n"
@@ -76,7 +87,8 @@ def configure(space: Workspace, version: str, folder: Path, host: str, ring: lis
     library, heap = jars(space, version), space.variables.get("CASSANDRA_HEAP", "1g")
     opened = (f"--add-opens={prefix}.{name}=ALL-UNNAMED" for prefix, names in OPENED.items() for name in names.split())
     java = (
-        f"java {' '.join(opened)} -cp '{library}/*' -Djava.net.preferIPv4Stack=true -Djdk.net.hosts.file={hosts} "
+        f"{java_17(space)} {' '.join(opened)} -cp '{library}/*' "
+        f"-Djava.net.preferIPv4Stack=true -Djdk.net.hosts.file={hosts} "
         f"-Dlogback.configurationFile={space.file(LOGGING, '.xml')} -Djava.io.tmpdir={space.folder}"
     )
     node = (

@@ -1,7 +1,5 @@
 """Real embeddings: the one-line descriptions of Debian's packages, by sentence-transformers/all-MiniLM-L6-v2."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import re

@@ -18,7 +18,7 @@ class Load:
         self.path = space.path(".json")
         self.process = space.spawn(f"{space.client} bench {flags} --json {self.path}")
 
-    def finish(self, may_fail: bool = False) -> "Load":
+    def finish(self, may_fail: bool = False) -> Load:
         self.process.finish()
         self.json: Json = json.loads(self.path.read_text())
         self.rate: float = self.json["throughput_per_s"]

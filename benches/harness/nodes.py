@@ -41,7 +41,7 @@ class Cluster(Database):
     def directory(self, number: int = 1) -> Path:
         return self.folder / str(number)
 
-    def start(self, *numbers: int, flags: str = "", **settings: str) -> "Cluster":
+    def start(self, *numbers: int, flags: str = "", **settings: str) -> Cluster:
         """Starts nodes one after the other. A node keeps the data of its last start."""
         variables = shlex.join(f"STARLING_{key.upper()}={value}" for key, value in (self.settings | settings).items())
         for number in numbers:

@@ -24,11 +24,11 @@ def plot(title: str, counts: list[int], lines: dict[str, list[float]]) -> str:
     for part in range(5):
         y = BOTTOM - part / 4 * (BOTTOM - TOP)
         out += [f'<path class="grid" d="M{LEFT} {y}H{RIGHT}"/>', text(LEFT - 8, y + 4, "end", f"{top * part / 4:g}")]
-    out += [text(x, BOTTOM + 20, "middle", f"{count:,}") for x, count in zip(xs, counts)]
+    out += [text(x, BOTTOM + 20, "middle", f"{count:,}") for x, count in zip(xs, counts, strict=True)]
     out.append(text((LEFT + RIGHT) / 2, BOTTOM + 38, "middle", title))
     # The names stand beside the plot, in the order of the lines' ends.
-    for style, y, name in zip("ab", (TOP + 20, TOP + 4), sorted(lines, key=lambda name: lines[name][-1])):
-        points = [(x, BOTTOM - value / top * (BOTTOM - TOP)) for x, value in zip(xs, lines[name])]
+    for style, y, name in zip("ab", (TOP + 20, TOP + 4), sorted(lines, key=lambda name: lines[name][-1]), strict=False):
+        points = [(x, BOTTOM - value / top * (BOTTOM - TOP)) for x, value in zip(xs, lines[name], strict=True)]
         out.append(
             f'<g class="{style}"><path stroke-width="2" d="M{"L".join(f"{x:.1f} {y:.1f}" for x, y in points)}"/>'
         )

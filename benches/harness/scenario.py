@@ -1,7 +1,5 @@
 """How a scenario is declared, and what it gets when it runs."""
 
-from __future__ import annotations
-
 import importlib.util
 import inspect
 import shutil

@@ -1,7 +1,5 @@
 """Loads and queries through the Python driver, for the scenarios that check their results."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import statistics
@@ -90,7 +88,7 @@ class Session:
     def costs_ms(self, *loads: Queries, seconds: float = 1.5) -> list[float]:
         """The median CPU time of a request of each load. The loads take turns for three rounds."""
         rounds = [[self.cost_ms(load, seconds) for load in loads] for _ in range(3)]
-        return [statistics.median(costs) for costs in zip(*rounds)]
+        return [statistics.median(costs) for costs in zip(*rounds, strict=True)]
 
     def warm_up(self, queries: Queries, seconds: float) -> None:
         self.database.warm_up(lambda _: self.cost_ms(queries, seconds, settled=True))

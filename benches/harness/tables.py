@@ -39,7 +39,10 @@ class Table:
 
     def medians(self) -> list[dict[str, object]]:
         rows = self.rows.items()
-        return [{**dict(zip(self.keys, key)), **{name: self.median(name, *key) for name in row}} for key, row in rows]
+        return [
+            {**dict(zip(self.keys, key, strict=True)), **{name: self.median(name, *key) for name in row}}
+            for key, row in rows
+        ]
 
     def ratios(self, key: tuple[str, ...]) -> dict[str, list[float]]:
         """Starling's medians divided by Cassandra's, if this row is Cassandra's and Starling has the same row."""

@@ -5,7 +5,7 @@ fn main() -> Result<(), String> {
     cxx_build::bridge("src/lib.rs")
         .file("src/blobs.cc")
         .include(rocksdb.join("include"))
-        .std("c++20")
+        .std("c++23")
         .flag_if_supported("-Wno-unused-parameter")
         .compile("starling_blob_files");
     println!("cargo:rerun-if-changed=src");

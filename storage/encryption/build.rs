@@ -5,7 +5,7 @@ fn main() -> Result<(), String> {
     cxx_build::bridge("src/environment.rs")
         .files(["src/environment.cc", "src/remote_files.cc", "src/watched_files.cc"])
         .include(rocksdb.join("include"))
-        .std("c++20")
+        .std("c++23")
         .flag_if_supported("-Wno-unused-parameter")
         .compile("starling_encryption");
     for source in

@@ -7,7 +7,7 @@ fn main() -> Result<(), String> {
         .files(["src/newest.cc", "src/row_filters.cc", "src/single_file.cc"])
         .include(&rocksdb)
         .include(rocksdb.join("include"))
-        .std("c++20")
+        .std("c++23")
         .flag_if_supported("-Wno-unused-parameter")
         .compile("starling_file_index");
     println!("cargo:rerun-if-changed=src");

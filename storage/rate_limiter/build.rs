@@ -5,7 +5,7 @@ fn main() -> Result<(), String> {
     cxx_build::bridge("src/lib.rs")
         .file("src/limiter.cc")
         .include(rocksdb.join("include"))
-        .std("c++20")
+        .std("c++23")
         .flag_if_supported("-Wno-unused-parameter")
         .compile("starling_rate_limiter");
     for source in ["src/lib.rs", "src/limiter.cc", "src/limiter.h"] {

@@ -9,7 +9,7 @@ fn main() -> Result<(), String> {
         // The private headers need the definitions with which RocksDB was compiled.
         .define("NDEBUG", "1")
         .define("ROCKSDB_PLATFORM_POSIX", None)
-        .std("c++20")
+        .std("c++23")
         .warnings(false)
         .compile("starling_tiers");
     println!("cargo:rerun-if-changed=src");

@@ -31,7 +31,10 @@ fn the_wheel_runs_the_example_of_the_manual() {
     let (directory, root) = (tempfile::tempdir().unwrap(), manual::directory().join("../.."));
     let (directory, binary) = (directory.path(), program());
     let temporary = directory.join("temporary");
+    // The libraries suit the Python that has fetched them, which need not be the default outside the checkout.
+    let path = format!("{}/pip/bin:{}", libraries.display(), std::env::var("PATH").unwrap());
     let variables = [
+        ("PATH", Path::new(&path)),
         ("ROOT", root.as_path()),
         ("BINARY", &binary),
         ("PIP_FIND_LINKS", Path::new(&libraries)),

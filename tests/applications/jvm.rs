@@ -18,7 +18,12 @@ const DRIVER_SETTINGS: &[&str] = &[
 
 /// A virtual machine with a small heap that starts quickly.
 pub fn java() -> Command {
-    let mut command = Command::new("java");
+    java_at(Path::new("java"))
+}
+
+/// Like `java`, for a program that needs another version than the one on the PATH.
+pub fn java_at(program: &Path) -> Command {
+    let mut command = Command::new(program);
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx192m"]);
     command.args(DRIVER_SETTINGS.iter().map(|setting| format!("-Ddatastax-java-driver.{setting}")));
     command

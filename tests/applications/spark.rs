@@ -1,6 +1,7 @@
 //! Spark with the Cassandra connector. `spark/Revenue.java` is the job of the manual's page.
 
 use std::ffi::OsStr;
+use std::path::Path;
 
 use super::{installed_for_soak, jvm, run_cql, source};
 use crate::harness::namespace::within_network;
@@ -23,12 +24,14 @@ fn spark_reads_a_table_and_a_view_and_writes_sums() {
     let Some(installation) = installed_for_soak("spark", "TEST_APPLICATIONS_SPARK") else {
         return;
     };
+    let Some(java) = installed_for_soak("spark", "TEST_JAVA_17") else { return };
+    let java = Path::new(&java).join("java");
     let job = std::fs::read_to_string(source("spark/Revenue.java")).unwrap();
     example("java").lines().for_each(|line| assert!(job.contains(line), "the job lacks the manual's line {line}"));
-    within_network("applications::spark::spark_reads_a_table_and_a_view_and_writes_sums", || run(&installation));
+    within_network("applications::spark::spark_reads_a_table_and_a_view_and_writes_sums", || run(&installation, &java));
 }
 
-fn run(installation: &OsStr) {
+fn run(installation: &OsStr, java: &Path) {
     let cluster = Cluster::with_long_timeouts("spark").with_nodes(3);
     run_cql(&cluster, &example("sql"));
     let client = Client::of(&cluster);
@@ -41,7 +44,7 @@ fn run(installation: &OsStr) {
         client.runtime.block_on(client.session.cql("SELECT * FROM sales.orders_by_status", ()).run()).is_ok()
     });
 
-    let mut command = jvm::java();
+    let mut command = jvm::java_at(java);
     command
         .args(JAVA_OPTIONS.split(' '))
         .arg(format!("-Djava.io.tmpdir={}", cluster.folder().display()))

@@ -1,7 +1,5 @@
 """Decodes responses. Values stay in wire format: decoded values would hide the order of a set, or an empty value."""
 
-from __future__ import annotations
-
 import functools
 import io
 from dataclasses import dataclass, field

@@ -1,9 +1,8 @@
 """Runs one small node of Apache Cassandra from the jars that `.ci/programs` has fetched from Maven Central."""
 
-from __future__ import annotations
-
 import contextlib
 import json
+import os
 import signal
 import socket
 import subprocess
@@ -43,7 +42,7 @@ def running(jars: Path, address: str, **more_settings: object) -> Iterator[None]
     with tempfile.TemporaryDirectory(prefix="starling-cassandra-") as name:
         directory = Path(name)
         # JSON is YAML.
-        settings = _settings(address) | ({} if any(jars.glob("cassandra-all-4.*")) else SINCE_5) | more_settings
+        settings = _settings(address) | ({} if _is_version_4(jars) else SINCE_5) | more_settings
         (directory / "cassandra.yaml").write_text(json.dumps(settings))
         (directory / "logback.xml").write_text(LOG_CONFIGURATION)
         (directory / "hosts").write_text(f"{address} localhost {socket.gethostname()}\n")
@@ -59,6 +58,18 @@ def running(jars: Path, address: str, **more_settings: object) -> Iterator[None]
         finally:
             node.kill()
             node.wait()
+
+
+def _is_version_4(jars: Path) -> bool:
+    return any(jars.glob("cassandra-all-4.*"))
+
+
+def _java(jars: Path) -> str:
+    """Cassandra does not run on the newest Java, so `.ci/programs` installs older versions."""
+    variable = "TEST_JAVA_11" if _is_version_4(jars) else "TEST_JAVA_17"
+    if variable not in os.environ:
+        raise RuntimeError(f"set {variable} to the bin directory of that Java, or run `.ci/programs install-soak`")
+    return f"{os.environ[variable]}/java"
 
 
 def _settings(address: str) -> dict[str, object]:
@@ -110,7 +121,7 @@ def _command(jars: Path, directory: Path) -> list[str]:
     return [
         # The node ends with this process, even if that is killed.
         *("setpriv", "--pdeathsig", "KILL"),
-        *("java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-XX:+ExitOnOutOfMemoryError"),
+        *(_java(jars), "-Xmx1g", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-XX:+ExitOnOutOfMemoryError"),
         *(f"--add-opens={package}=ALL-UNNAMED" for package in opened),
         *(f"-D{name}={value}" for name, value in properties.items()),
         *(f"-javaagent:{agent}", "-cp", f"{jars}/*", "org.apache.cassandra.service.CassandraDaemon"),

@@ -3,8 +3,6 @@
 The exit code is 0 if statements have run, and every difference is in the manual's tables of deliberate differences.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import ipaddress

@@ -1,7 +1,5 @@
 """The rules that excuse a difference. Each names its row in the manual's tables of deliberate differences."""
 
-from __future__ import annotations
-
 import mask_rules
 import query_rules
 import role_rules

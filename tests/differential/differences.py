@@ -1,7 +1,5 @@
 """Finds what differs between two answers, and decides which differences are equal."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from itertools import zip_longest
@@ -50,13 +48,13 @@ class Difference:
         """The columns with different values, if the results have equally many rows."""
         if len(self.ours.rows) != len(self.theirs.rows):
             return []
-        pairs = list(zip(self.ours.rows, self.theirs.rows))
+        pairs = list(zip(self.ours.rows, self.theirs.rows, strict=False))
         return [column for at, column in enumerate(self.theirs.columns) if any(a[at] != b[at] for a, b in pairs)]
 
     def describe(self) -> str:
         lines = [f"  differs in: {self.aspect}"]
         for name, answer, other, first in zip(
-            ("Starling: ", "Cassandra:"), (self.ours, self.theirs), (self.theirs, self.ours), self.first
+            ("Starling: ", "Cassandra:"), (self.ours, self.theirs), (self.theirs, self.ours), self.first, strict=False
         ):
             if self.aspect == "outcome":
                 first = f"{answer.outcome} {answer.message or ''}"
@@ -80,7 +78,7 @@ class Difference:
 def compare(step: Step, ours: Answer, theirs: Answer) -> list[Difference]:
     """All differences between two answers. An error is the same whether PREPARE or EXECUTE returns it."""
     aspects = [("outcome", [ours.outcome], [theirs.outcome])]
-    for our, their in zip(ours.prepared, theirs.prepared):
+    for our, their in zip(ours.prepared, theirs.prepared, strict=False):
         aspects.append(("variables", our.variables, their.variables))
         aspects.append(("partition key", [our.partition_key], [their.partition_key]))
         aspects.append(("announced columns", our.columns, their.columns))

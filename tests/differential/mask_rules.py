@@ -1,7 +1,5 @@
 """Tests for the rules about masked columns."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Runs each step on both servers, and keeps their keyspaces in the same state."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Tests for the rules about which queries are accepted, and which rows they return."""
 
-from __future__ import annotations
-
 import re
 import struct
 from collections import Counter

@@ -1,7 +1,5 @@
 """Formats the findings of a run."""
 
-from __future__ import annotations
-
 import deliberate
 from search import Findings, Group
 from steps import Effect

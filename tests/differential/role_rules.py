@@ -1,7 +1,5 @@
 """Tests for the rules about roles and permissions."""
 
-from __future__ import annotations
-
 import re
 
 from differences import Difference

@@ -3,8 +3,6 @@
 The exit code is 0 if every difference was announced by the tool that has caused it.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys
@@ -62,7 +60,11 @@ def run_round(arguments: argparse.Namespace, seeds: range, findings: Findings) -
         data_sets = [datasets.generate(seed, arguments.from_cassandra) for seed in seeds]
         travellers = [stack.enter_context(Traveller(setup, data)) for data in data_sets]
         with ThreadPoolExecutor(THREADS) as pool:
-            filled = [each for each, is_filled in zip(travellers, pool.map(Traveller.fill, travellers)) if is_filled]
+            filled = [
+                each
+                for each, is_filled in zip(travellers, pool.map(Traveller.fill, travellers), strict=True)
+                if is_filled
+            ]
             if not arguments.from_cassandra:
                 back_up_and_restore(setup)
             list(pool.map(take_other_routes, filled))

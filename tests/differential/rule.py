@@ -1,7 +1,5 @@
 """A rule that excuses a difference, and the narrow tests that rules are made of."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -52,7 +50,11 @@ def values(are_alike: Callable[[Column, bytes | None, bytes | None], bool]) -> C
         ours, theirs = found.ours, found.theirs
         if not found.aspect.endswith("rows") or len(ours.rows) != len(theirs.rows):
             return False
-        cells = (cell for rows in zip(ours.rows, theirs.rows) for cell in zip(ours.columns, *rows))
+        cells = (
+            cell
+            for rows in zip(ours.rows, theirs.rows, strict=False)
+            for cell in zip(ours.columns, *rows, strict=False)
+        )
         return all(are_alike(column, our, their) for column, our, their in cells if our != their)
 
     return applies

@@ -1,7 +1,5 @@
 """Answers a query on Cassandra in the plainest way: by filtering, without pages, and with LIMIT applied afterwards."""
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Callable, Container
@@ -41,7 +39,9 @@ def scan(server: Server, query: Step, ignoring_case: Container[str] = ()) -> Ans
     scores = run(Statement(f"SELECT similarity_euclidean(embedding, {vector}) {source}", of_vector + of_source, True))
     if scores.is_error:
         return scores
-    scored = [(struct.unpack(">f", score), row) for (score,), row in zip(scores.rows, answer.rows) if score]
+    scored = [
+        (struct.unpack(">f", score), row) for (score,), row in zip(scores.rows, answer.rows, strict=False) if score
+    ]
     scored.sort(key=lambda pair: pair[0], reverse=True)
     return replace(answer, rows=[row for _, row in scored[:limit]])
 

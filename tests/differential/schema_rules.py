@@ -1,7 +1,5 @@
 """Tests for the rules about schema statements and DESCRIBE."""
 
-from __future__ import annotations
-
 import re
 
 from answers import Column

@@ -1,7 +1,5 @@
 """Runs scenarios, and collects their differences in groups."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field, replace
 

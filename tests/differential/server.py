@@ -4,8 +4,6 @@ It is built from the Python driver's codecs. The driver's sessions cannot send a
 deterministic, and they reload the schema after each change.
 """
 
-from __future__ import annotations
-
 import io
 import socket
 import struct

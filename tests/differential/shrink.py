@@ -1,7 +1,5 @@
 """Reduces the steps before a difference to the few that it needs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A step is one request that both servers get: a statement with everything that decides its result."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The rules agree with the manual, and excuse only what they name. These tests need no server."""
 
-from __future__ import annotations
-
 import unittest
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The search finds a planted difference, and nothing else. TEST_CONTACT_POINTS names two separate Starling nodes."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import unittest

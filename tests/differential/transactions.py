@@ -1,7 +1,5 @@
 """Runs generated transactions on Starling and on Apache Cassandra 6, and compares their results, errors and writes."""
 
-from __future__ import annotations
-
 import argparse
 import collections
 import contextlib

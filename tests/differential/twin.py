@@ -4,8 +4,6 @@ A query by index must return the rows of a scan. Cassandra refuses many such que
 In both cases the copy gives the answer that Starling's is compared with.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

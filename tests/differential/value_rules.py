@@ -1,7 +1,5 @@
 """Tests for the rules about single values, names and types in a result."""
 
-from __future__ import annotations
-
 import math
 import re
 import struct
@@ -75,7 +73,7 @@ def rounds_date_up(found: Difference) -> bool:
             return int.from_bytes(ours) + 1 == int.from_bytes(theirs) <= last_day
         if column.type == "timestamp":
             return int.from_bytes(ours, signed=True) + DAY_MS == int.from_bytes(theirs, signed=True) <= 0
-        days = zip(*([_day(text) for text in DATE.findall(value)] for value in (ours, theirs)))
+        days = zip(*([_day(text) for text in DATE.findall(value)] for value in (ours, theirs)), strict=False)
         is_rest_equal = column.type in ("text", "ascii") and DATE.sub(b"", ours) == DATE.sub(b"", theirs)
         return is_rest_equal and all(our == their or our + 1 == their <= last_day for our, their in days)
 
@@ -111,7 +109,7 @@ def rounds_average(found: Difference) -> bool:
 
 def _same_but_numbers(ours: bytes, theirs: bytes, are_alike: Callable[[str, str], bool]) -> bool:
     """Whether two texts differ only in numbers with a fraction, for which `are_alike` holds."""
-    numbers = zip(FRACTION.findall(ours), FRACTION.findall(theirs))
+    numbers = zip(FRACTION.findall(ours), FRACTION.findall(theirs), strict=False)
     is_rest_equal = FRACTION.sub(b"#", ours) == FRACTION.sub(b"#", theirs)
     return is_rest_equal and all(our == their or are_alike(our.decode(), their.decode()) for our, their in numbers)
 
@@ -275,7 +273,12 @@ def hashes_negated_float(found: Difference) -> bool:
     """Only the hash of a NaN can differ, so all differing hashes of a server must be one value."""
     names = re.findall(r'mask_hash\(-([\w"]+)', found.step.text)
     is_float = any({"float", "double"} & set(column_types(found, name)) for name in names)
-    pairs = {pair for rows in zip(found.ours.rows, found.theirs.rows) for pair in zip(*rows) if pair[0] != pair[1]}
+    pairs = {
+        pair
+        for rows in zip(found.ours.rows, found.theirs.rows, strict=False)
+        for pair in zip(*rows, strict=False)
+        if pair[0] != pair[1]
+    }
     return is_float and len(pairs) == 1 and values(lambda column, *_: column.type == "blob")(found)
 
 

@@ -1,7 +1,5 @@
 """Finds the rows that a materialized view must have, for the cases in which Cassandra's view differs from its table."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

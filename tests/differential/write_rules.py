@@ -1,7 +1,5 @@
 """Tests for the rules about writes, their conditions, and the rows that they store."""
 
-from __future__ import annotations
-
 import re
 
 from answers import Column

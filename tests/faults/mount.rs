@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use fuser::{
-    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, LockOwner, MountOption, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    BackgroundSession, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    LockOwner, Mode, MountOption, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
+    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 
 use super::draw::Draw;
@@ -140,27 +140,18 @@ impl Filesystem for Files {
         &self,
         _: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         pass!(self, Write, reply);
         let mut disk = self.disk();
-        if let Some(length) = size {
+        if let Some(length) = changes.size {
             disk.set_length(ino.0, length as usize);
         }
-        if let Some(mode) = mode {
-            disk.set_mode(ino.0, mode);
+        if let Some(mode) = changes.mode {
+            disk.set_mode(ino.0, mode.bits().into());
         }
         match attributes(&disk, ino.0) {
             Ok(attributes) => reply.attr(&NOT_KEPT, &attributes),
@@ -168,10 +159,20 @@ impl Filesystem for Files {
         }
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        umask: Mode,
+        _owner: Owner,
+        _contexts: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         pass!(self, Open, reply);
         let mut disk = self.disk();
-        let made = disk.make(parent.0, name, true, mode & !umask).ok_or(Errno::EEXIST);
+        let made = disk.make(parent.0, name, true, (mode - umask).bits().into()).ok_or(Errno::EEXIST);
         answer(reply, made.and_then(|number| attributes(&disk, number)));
     }
 
@@ -206,6 +207,7 @@ impl Filesystem for Files {
         newparent: INodeNo,
         newname: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         pass!(self, Rename, reply);
@@ -220,7 +222,7 @@ impl Filesystem for Files {
         reply.ok();
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, ino: INodeNo, _flags: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         pass!(self, Open, reply);
         self.disk().open(ino.0);
         reply.opened(FileHandle(0), FopenFlags::empty());
@@ -231,14 +233,17 @@ impl Filesystem for Files {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        _flags: i32,
+        mode: Mode,
+        umask: Mode,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        _owner: Owner,
+        _contexts: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         pass!(self, Open, reply);
         let mut disk = self.disk();
-        let made = disk.make(parent.0, name, false, mode & !umask).ok_or(Errno::EEXIST);
+        let made = disk.make(parent.0, name, false, (mode - umask).bits().into()).ok_or(Errno::EEXIST);
         match made.and_then(|number| Ok((number, attributes(&disk, number)?))) {
             Ok((number, attributes)) => {
                 disk.open(number);

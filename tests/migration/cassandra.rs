@@ -10,21 +10,13 @@ use crate::harness::{Cluster, installed, process};
 use crate::operators::Client;
 
 /// Runs a node at the first address of `place`, until the result is dropped. `settings` is a JSON object.
-fn start_cassandra(
-    place: &Cluster,
-    jars: &str,
-    settings: &str,
-    java_directory: Option<&OsStr>,
-) -> Option<impl Sized + use<>> {
+fn start_cassandra(place: &Cluster, jars: &str, settings: &str) -> Option<impl Sized + use<>> {
     let (jars, python) = (installed_for_soak("migration", jars)?, installed("migration", "TEST_CLIENTS_PYTHON")?);
     let mut command = Command::new(python);
     command.args(["-B", "cassandra_node.py"]).arg(jars).args([&place.address(0).to_string(), settings]);
     command
         .current_dir(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/tests/differential")
         .env("TMPDIR", place.folder());
-    if let Some(directory) = java_directory {
-        command.env("PATH", [directory, &std::env::var_os("PATH").unwrap()].join(":".as_ref()));
-    }
     let mut cassandra = process::start(command, place.folder(), "cassandra");
     cassandra.wait_until_printed("ready");
     Some(cassandra)
@@ -48,7 +40,7 @@ fn add_awkward_tables(migration: &Migration) {
 fn a_million_rows_come_over_from_cassandra_although_the_tool_is_killed() {
     const EVENTS: i32 = 1_000_000;
     let place = Cluster::new("migration-cassandra");
-    let Some(_cassandra) = start_cassandra(&place, "TEST_CASSANDRA", "{}", None) else { return };
+    let Some(_cassandra) = start_cassandra(&place, "TEST_CASSANDRA", "{}") else { return };
     let migration = Migration::from(place.address(0), "migration-million", EVENTS);
     migration.source.run("CREATE TABLE shop.custom (k int PRIMARY KEY, v 'DynamicCompositeType(a => UTF8Type)')");
     assert!(migration.run(&["--dry-run"], 0).contains("- table shop.custom: the column v has the custom type"));
@@ -82,7 +74,7 @@ fn cassandra_4_is_copied_over_tls_with_a_certificate_of_keytool() {
     let tls = serde_json::json!({"client_encryption_options": {
         "enabled": true, "optional": true, "keystore": place.folder().join("keystore"), "keystore_password": "cassandra",
     }});
-    let Some(_cassandra) = start_cassandra(&place, "TEST_CASSANDRA_4", &tls.to_string(), Some(&java)) else { return };
+    let Some(_cassandra) = start_cassandra(&place, "TEST_CASSANDRA_4", &tls.to_string()) else { return };
     let migration =
         Migration::between(place.address(0), Client::connect(place.address(0), SUPERUSER), "migration-from-4");
     for statement in [

@@ -50,7 +50,9 @@ def copy(run: Run, flights: str = "", cqlsh: str = "cqlsh") -> None:
             statement = f"COPY {FLIGHTS} {verb} {rest} HEADER = true"
             run.call(f'time -f "%e %U %S %M" -o {times} {shell} {cluster.host} -e "{statement}"')
             figures = zip(
-                ("seconds", "user_s", "system_s", "largest_process_kB"), map(float, times.read_text().split())
+                ("seconds", "user_s", "system_s", "largest_process_kB"),
+                map(float, times.read_text().split()),
+                strict=False,
             )
             run.table("COPY", "shell").add(verb, name, **dict(figures))
         require(exported.read_text().count("\n") == lines.read_text().count("\n"), f"{name} has lost rows")

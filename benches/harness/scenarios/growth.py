@@ -46,7 +46,7 @@ def partition(run: Run) -> Steps:
 
 def tables(run: Run) -> Steps:
     databases, counts = run.databases(), (2, 4) if run.brief else (10, 100, 1000, 5000)
-    for made, count in zip((0, *counts), counts):
+    for made, count in zip((0, *counts), counts, strict=False):
         created = (f"CREATE TABLE starling_bench.t{n} (k int PRIMARY KEY, v text)" for n in range(made, count))
         script = ";\n".join([keyspace(), *created])
         for database in databases:

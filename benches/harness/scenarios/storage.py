@@ -76,7 +76,7 @@ def at_size(run: Run, gb: int = 20, memory_mib: int = 1024, minutes: int = 20, o
             before, began_s = counters(database), time.monotonic()
             load = database.start_load(f"--workload {workload} {flags} {more}", seconds)
             load.finish(may_fail="--rate" not in more)
-        cpu_s, written, stalled_s = (now - then for now, then in zip(counters(database), before))
+        cpu_s, written, stalled_s = (now - then for now, then in zip(counters(database), before, strict=True))
         count = rows if name == "load" else load.json["operations"]
         writes = rows if name == "load" else load.json["latency_us"].get("write", {}).get("count", 0)
         figures = {"seconds": time.monotonic() - began_s, "CPU us with background work": cpu_s * 1e6 / count}

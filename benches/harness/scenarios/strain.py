@@ -22,7 +22,7 @@ def record(run: Run, database: Database, name: str, load: Load) -> Load:
     """Waits for a load that has just started. Requests that fail are among the results."""
     before = machine_ticks()
     results = load.finish(may_fail=True).json
-    ticks = [now - then for now, then in zip(machine_ticks(), before)]
+    ticks = [now - then for now, then in zip(machine_ticks(), before, strict=True)]
     figures = {**load.figures("p99.9"), "peak MiB": load.peak_mib(), "failed": load.failed}
     figures |= milliseconds("failure", results["failure_latency_us"], *TAIL) if results["failures"] else {}
     for filled in results["loads"]:

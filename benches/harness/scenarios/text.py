@@ -1,7 +1,5 @@
 """The relevance and the cost of text search."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import multiprocessing
@@ -49,7 +47,7 @@ def ndcg(run: Run, session: Session, collection: str, rest: str, values: Callabl
         relevant[query].add(document)
     queries = {query: values(text) for query, text in pairs(run, collection, "queries") if relevant[query]}
     results = session.queries(f"SELECT id FROM {rest} LIMIT 10", queries.values(), len(queries), 1)()
-    for query, rows in zip(queries, results):
+    for query, rows in zip(queries, results, strict=True):
         gain = sum(1 / math.log2(place + 2) for place, (n,) in enumerate(rows) if ids[n] in relevant[query])
         scores.append(gain / sum(1 / math.log2(place + 2) for place in range(min(10, len(relevant[query])))))
     return statistics.mean(scores)
@@ -167,5 +165,5 @@ def texts(run: Run, texts: int = 1_000_000) -> None:
     run.table().add(compacted_index_MB=cluster.metric("index_disk_bytes") / 1e6)
     with multiprocessing.get_context("spawn").Pool(1) as pool:
         theirs = pool.apply(tantivy_ms, (corpus, parts, tempfile.mkdtemp(dir=run.folder)))
-    for skipped, own, other in zip(SKIPPED, ours, theirs):
+    for skipped, own, other in zip(SKIPPED, ours, theirs, strict=False):
         run.table("three words, without the most common").add(skipped, CPU_ms=own, Tantivy=other, ratio=own / other)

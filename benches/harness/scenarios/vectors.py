@@ -1,7 +1,5 @@
 """The recall and the cost of vector search. The client computes the true neighbours itself."""
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import re
@@ -57,7 +55,7 @@ class Vectors:
         divisor, hits = FILTERS[where], 0
         scores = self.queries @ self.vectors[3 % divisor :: divisor].T
         lowest = np.partition(scores, -LIMIT, axis=1)[:, -LIMIT] - 1e-6
-        for rows, query, low in zip(self.searches(where, len(self.queries))(), self.queries, lowest):
+        for rows, query, low in zip(self.searches(where, len(self.queries))(), self.queries, lowest, strict=False):
             require(all(n % divisor == 3 % divisor for (n,) in rows), f"a row does not pass `{where}`")
             hits += int((self.vectors[[n for (n,) in rows]] @ query >= low).sum())
         return hits / (LIMIT * len(self.queries))
@@ -67,7 +65,7 @@ def measure(tables: list[Vectors], filters: Iterable[str] = FILTERS, note: str =
     """The tables are in one database, and take turns."""
     cases, session = [(table, where, table.recall(where)) for table in tables for where in filters], tables[0].session
     costs = session.costs_ms(*(table.searches(where) for table, where, _ in cases), seconds=1.5 * len(tables))
-    for (table, where, recall), cpu_ms in zip(cases, costs):
+    for (table, where, recall), cpu_ms in zip(cases, costs, strict=True):
         figures = {"CPU_ms": cpu_ms, "times the first": cpu_ms / costs[0], "peak MiB": session.database.peak_mib()}
         key = (table.name + note, where, session.database.name)
         table.run.table("table", "filter", "database").add(*key, recall=recall, **figures)
@@ -109,7 +107,7 @@ def read_beside_searches(table: Vectors) -> None:
         time.sleep(3)
         pairs = [(latency_ms(200), latency_ms(300)) for _ in range(5 if table.run.brief else 200)]
         require(not searchers.ready(), "the searching clients have failed")
-    short, long = map(statistics.median, zip(*pairs))
+    short, long = map(statistics.median, zip(*pairs, strict=True))
     table.run.table("beside 16 searching clients").add(
         table.name, ms_for_200_rows=short, ms_for_300=long, ratio=long / short
     )

@@ -1,7 +1,5 @@
 """A throw-away Starling node for tests. With pytest, use the fixtures `starling` and `shared_starling`."""
 
-from __future__ import annotations
-
 import os
 import selectors
 import subprocess

@@ -25,7 +25,7 @@ pub fn split_label(stored: &[u8]) -> (&[u8], Option<&[u8]>) {
 
 /// Stores any bytes with LZ4, if that makes them shorter.
 pub fn compress(block: &[u8]) -> Vec<u8> {
-    let (mut length, compressed) = (Vec::new(), lz4_flex::compress(block));
+    let (mut length, compressed) = (Vec::new(), lz4_flex::block::compress(block));
     put_varint(&mut length, block.len() as u64);
     match length.len() + compressed.len() < block.len() {
         true => [&length[..], &compressed, &[LZ4]].concat(),
@@ -74,7 +74,7 @@ impl<'a> Decoder<'a> {
             _ => take_length(&mut rest)?,
         };
         let block = match *kind {
-            LZ4 if length / LZ4_RATIO_MAX <= rest.len() => lz4_flex::decompress(rest, length).ok(),
+            LZ4 if length / LZ4_RATIO_MAX <= rest.len() => lz4_flex::block::decompress(rest, length).ok(),
             ZSTANDARD if length / ZSTANDARD_RATIO_MAX <= rest.len() => {
                 self.zstandard = self.zstandard.take().or_else(|| Decompressor::with_dictionary(self.dictionary).ok());
                 self.zstandard.as_mut()?.decompress(rest, length).ok()

@@ -52,7 +52,7 @@ class VectorStore(unittest.TestCase):
             WordCounts(), self.session, "library", "documents", body_index_options=[STANDARD_ANALYZER]
         )
         self.store.clear()
-        texts, metadatas = zip(*DOCUMENTS.values())
+        texts, metadatas = zip(*DOCUMENTS.values(), strict=True)
         self.store.add_texts(list(texts), list(metadatas), ids=list(DOCUMENTS))
 
     def search(self, text: str, k: int, **metadata: object) -> list[str]:

@@ -7,11 +7,15 @@
   <groupId>starling.tests</groupId>
   <artifactId>applications-spark</artifactId>
   <version>0</version>
+  <properties>
+    <!-- The connector needs Spark 3.5, which does not run on Java 25. -->
+    <maven.compiler.release>17</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>org.apache.spark</groupId>
       <artifactId>spark-sql_2.12</artifactId>
-      <version>3.5.6</version>
+      <version>3.5.10</version>
     </dependency>
     <dependency>
       <groupId>com.datastax.spark</groupId>
@@ -24,7 +28,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.6.0</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

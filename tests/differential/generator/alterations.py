@@ -1,7 +1,5 @@
 """Schema changes to a table that holds data. They are legal, so the generator knows the schema afterwards."""
 
-from __future__ import annotations
-
 from random import Random
 
 from . import datatypes, tables

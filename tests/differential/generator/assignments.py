@@ -1,7 +1,5 @@
 """The SET clause of an UPDATE, and the columns of a DELETE."""
 
-from __future__ import annotations
-
 from . import values
 from .datatypes import BIGINT, COLLECTIONS, INT, Type
 from .draft import Draft
@@ -49,7 +47,7 @@ def part(draft: Draft, column: Column) -> tuple[str, Type]:
     """An element or field of the column, and its type."""
     of = column.type
     if of.kind == "user":
-        name, field_type = draft.pick(list(zip(of.fields, of.parts)))
+        name, field_type = draft.pick(list(zip(of.fields, of.parts, strict=True)))
         return f"{column.name}.{'f9' if draft.mistake() else name}", field_type
     if of.kind == "list":
         return (f"{column.name}[{draft.term(INT, number(draft.pick([0, 0, 0, 1, 1, 2, -1]), 'i'))}]", of.parts[0])

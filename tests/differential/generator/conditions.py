@@ -1,7 +1,5 @@
 """The IF clause of an UPDATE or DELETE."""
 
-from __future__ import annotations
-
 from . import assignments, relations, values
 from .datatypes import COLLECTIONS
 from .draft import Draft

@@ -1,7 +1,5 @@
 """CQL types, and random legal ones."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from random import Random
 
@@ -77,4 +75,5 @@ def user_type(random: Random, earlier: list[Type]) -> Type:
 
 
 def create_type(user: Type) -> str:
-    return f"CREATE TYPE {user.name} ({', '.join(f'{name} {part}' for name, part in zip(user.fields, user.parts))})"
+    fields = ", ".join(f"{name} {part}" for name, part in zip(user.fields, user.parts, strict=True))
+    return f"CREATE TYPE {user.name} ({fields})"

@@ -1,7 +1,5 @@
 """Schema statements that are often illegal, and queries of the schema that they leave behind."""
 
-from __future__ import annotations
-
 from random import Random
 
 from steps import KEYSPACE, OTHER_KEYSPACE
@@ -100,7 +98,7 @@ def option(random: Random) -> str:
 
 def _create_table(random: Random) -> str:
     types = [_type(random) if random.random() < 0.35 else "int" for _ in range(4)]
-    columns = [f"{name} {of}{_maybe(random, ' STATIC', 0.08)}" for name, of in zip("abcd", types)]
+    columns = [f"{name} {of}{_maybe(random, ' STATIC', 0.08)}" for name, of in zip("abcd", types, strict=False)]
     keys = ["a", "a, b", "a, b", "(a, b), c", "a, b, c", "a, b, c, d", "a, a", "a, z"]
     columns += [f"PRIMARY KEY ({random.choice(keys)})" for _ in range(random.choice([1] * 18 + [0, 2]))]
     columns += ["a int"] * (random.random() < 0.03)

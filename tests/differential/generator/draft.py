@@ -1,7 +1,5 @@
 """A statement while it is being generated: its random choices, its terms, and the values of its bind markers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from random import Random
@@ -76,7 +74,9 @@ class Draft:
         # Cassandra refuses markers in a collection's literal, and the servers' contents then have to be reset.
         if value.parts and self.chance(0.003 if self.has_markers and of.contains_collection else 0.1):
             types = of.parts * len(value.parts)
-            return values.literal(of, [self.term(t, part) if part else "null" for t, part in zip(types, value.parts)])
+            return values.literal(
+                of, [self.term(t, part) if part else "null" for t, part in zip(types, value.parts, strict=False)]
+            )
         if self.chance(0.95) or of.kind == "counter":
             return value.literal
         forms = [f"({of}) {value.literal}", f"fromJson({quoted(value.json)})"]

@@ -1,7 +1,5 @@
 """Expressions for selection clauses. None of them depends on a server's clock or random numbers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -179,7 +177,7 @@ def _element(draft: Draft, inner: Expression, column: Column) -> Expression:
 
 
 def _field(draft: Draft, inner: Expression, _: Column) -> Expression:
-    name, of = draft.pick(list(zip(inner.type.fields, inner.type.parts)) or [("f9", BIGINT)])
+    name, of = draft.pick(list(zip(inner.type.fields, inner.type.parts, strict=True)) or [("f9", BIGINT)])
     return Expression(f"{inner.text}.{name}", of)
 
 

@@ -1,7 +1,5 @@
 """Indexes, and the queries that use them."""
 
-from __future__ import annotations
-
 from random import Random
 
 from . import relations, selects, tables, values

@@ -1,7 +1,5 @@
 """Masked columns, and the roles that read them."""
 
-from __future__ import annotations
-
 from random import Random
 
 from steps import ACTORS, KEYSPACE

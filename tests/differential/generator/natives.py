@@ -1,7 +1,5 @@
 """Values of the native types: a few ordinary ones and the extremes, as a literal, in wire format, and as JSON."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import ipaddress

@@ -1,7 +1,5 @@
 """The order of CQL's values. The generator needs it to send sets and maps sorted, as drivers do."""
 
-from __future__ import annotations
-
 import decimal
 import math
 import struct
@@ -17,7 +15,7 @@ def sort_key(of: Type, value: Value | None) -> tuple[object, ...]:
     if not of.parts:
         return (_native_key(of.kind, value),)
     parts = sorted_parts(of, value.parts)
-    return ([sort_key(part_type, part) for part_type, part in zip(of.parts * len(parts), parts)],)
+    return ([sort_key(part_type, part) for part_type, part in zip(of.parts * len(parts), parts, strict=False)],)
 
 
 def sorted_parts(of: Type, parts: tuple[Value | None, ...]) -> tuple[Value | None, ...]:

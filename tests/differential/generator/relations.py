@@ -1,7 +1,5 @@
 """Relations for WHERE clauses."""
 
-from __future__ import annotations
-
 from . import values
 from .datatypes import BIGINT, COLLECTIONS, Type
 from .draft import Draft

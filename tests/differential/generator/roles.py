@@ -4,8 +4,6 @@ All scenarios share the servers' roles. So each role's name starts with the scen
 limited to one of these roles or to a resource of the scenario. The actors keep their passwords and are never dropped.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from steps import ACTORS, GROUPS, KEYSPACE, PASSWORD

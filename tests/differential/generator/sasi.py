@@ -1,7 +1,5 @@
 """Indexes in the SASI spelling, and queries with LIKE."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

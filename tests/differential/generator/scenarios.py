@@ -7,8 +7,6 @@ Their results do not depend on the servers' clocks:
 - A counter is never updated after a deletion. Cassandra leaves the result of that undefined.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """Collects the steps of a scenario, and gives each its timestamp and its "now"."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random
@@ -112,5 +110,5 @@ class Script:
         else:
             text = writes.batch(draft, manner, [writes.write(draft, each) for each in [manner, *others]])
             self.add(Step((draft.finish(text),), Effect.DATA))
-        for column, kept in zip(key, favourites):
+        for column, kept in zip(key, favourites, strict=False):
             column.favourites = kept

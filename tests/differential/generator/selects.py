@@ -1,7 +1,5 @@
 """SELECT statements."""
 
-from __future__ import annotations
-
 from . import expressions, relations
 from .draft import Draft
 from .natives import number

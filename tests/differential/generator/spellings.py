@@ -1,7 +1,5 @@
 """Unusual ways to write a literal of a native type. Some are legal and some are not."""
 
-from __future__ import annotations
-
 from random import Random
 
 from .natives import INTEGERS

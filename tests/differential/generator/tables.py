@@ -1,7 +1,5 @@
 """The table of a scenario. Each column has a few favourite values, so that statements meet the same rows and values."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

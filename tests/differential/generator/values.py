@@ -1,7 +1,5 @@
 """Random values of any type."""
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Sequence
@@ -60,7 +58,7 @@ def literal(of: Type, terms: Sequence[str]) -> str:
 
 
 def _braces(keys: Sequence[str], values: Sequence[str]) -> str:
-    return "{" + ", ".join(f"{key}: {value}" for key, value in zip(keys, values)) + "}"
+    return "{" + ", ".join(f"{key}: {value}" for key, value in zip(keys, values, strict=False)) + "}"
 
 
 def _not_empty(random: Random, of: Type) -> Value:

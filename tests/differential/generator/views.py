@@ -1,7 +1,5 @@
 """Materialized views: a legal view of the scenario's table with its queries, and definitions that are often illegal."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

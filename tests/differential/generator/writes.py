@@ -1,7 +1,5 @@
 """INSERT, UPDATE, DELETE and batches."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The differences that a tool may cause, each only if the tool has printed the given words."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -72,7 +70,7 @@ def _has_mixed_ttls(case: Case) -> bool:
     ]
     for cell in (cell for key in keys for cell in case.source.get(key, {}).values()):
         ttls = cell.ttls + (None,) * len(cell.write_times)
-        if len({ttl for ttl, time in zip(ttls, cell.write_times) if time is not None}) > 1:
+        if len({ttl for ttl, time in zip(ttls, cell.write_times, strict=False) if time is not None}) > 1:
             return case.difference.kind == "missing row"
     return False
 

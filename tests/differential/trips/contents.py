@@ -1,10 +1,8 @@
 """Reads a table's schema and its cells as raw bytes, and compares two copies of them."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, replace
-from typing import NamedTuple, Optional
+from typing import NamedTuple
 
 from generator.tables import Column
 from server import Server
@@ -25,7 +23,7 @@ SCHEMA_COLUMNS = {
     "tables": "table_name, flags, comment, default_time_to_live, gc_grace_seconds",
     "views": "view_name, base_table_name, include_all_columns, where_clause",
 }
-Key = tuple[Optional[bytes], ...]
+Key = tuple[bytes | None, ...]
 
 
 class Cell(NamedTuple):
@@ -72,7 +70,9 @@ def schema(server: Server, data: DataSet, is_exact: bool) -> dict[str, list[obje
             f"SELECT {selectors} FROM system_schema.{table} WHERE keyspace_name = '{data.keyspace}'"
         )
         types = [column.type for column in answer.columns]
-        found[table] = answer.rows if is_exact else [list(map(without_quotes, types, row)) for row in answer.rows]
+        found[table] = (
+            answer.rows if is_exact else [list(map(without_quotes, types, row, strict=False)) for row in answer.rows]
+        )
     if is_exact:
         # Only DESCRIBE shows constraints.
         found["DESCRIBE"] = server.require(f'DESCRIBE KEYSPACE "{data.keyspace}"').rows
@@ -118,7 +118,7 @@ def view_problem(server: Server, data: DataSet, seconds: int) -> str | None:
     types = [by_name[column.name].type for column in view.columns]
     # A clustering key of the view does not keep the spelling of a value.
     ours, theirs = (
-        {tuple(meaning(of, cell, keeps_scale=False) for of, cell in zip(types, row)) for row in each.rows}
+        {tuple(meaning(of, cell, keeps_scale=False) for of, cell in zip(types, row, strict=False)) for row in each.rows}
         for each in (view, table)
     )
     return None if ours == theirs else f"only the view has {ours - theirs}, only the table {theirs - ours}"
@@ -159,7 +159,7 @@ def differences(data: DataSet, source: Rows, target: Rows, ttl_slack: int) -> It
                 yield Difference("value", key, column, ours.value, theirs.value)
             if ours.write_times != theirs.write_times:
                 yield Difference("write time", key, column, ours.write_times, theirs.write_times)
-            pairs = zip(ours.ttls, theirs.ttls)
+            pairs = zip(ours.ttls, theirs.ttls, strict=False)
             if len(ours.ttls) != len(theirs.ttls) or not all(
                 a == b or a and b and -1 <= b - a <= ttl_slack for a, b in pairs
             ):

@@ -1,7 +1,5 @@
 """A data set is a generated table with its indexes and rows, made as awkward as CQL allows."""
 
-from __future__ import annotations
-
 import re
 import struct
 from dataclasses import dataclass, replace
@@ -137,11 +135,13 @@ def _for_table(name: str, step: Step) -> Step:
 
 def _rename(random: Random, table: Table) -> None:
     """Gives odd names to some columns, and to the user-defined types and their fields."""
-    for column, name in zip(random.sample(table.columns, min(3, len(table.columns))), random.sample(ODD_COLUMNS, 3)):
+    for column, name in zip(
+        random.sample(table.columns, min(3, len(table.columns))), random.sample(ODD_COLUMNS, 3), strict=False
+    ):
         column.name = f'"{name}"'
     new_names = {
         old.name: (f'"{name}"', tuple(f'"{field}"' for field in random.sample(ODD_COLUMNS, len(old.fields))))
-        for old, name in zip(table.user_types, random.sample(ODD_TYPES, 2))
+        for old, name in zip(table.user_types, random.sample(ODD_TYPES, 2), strict=False)
     }
 
     def renamed(of: Type) -> Type:

@@ -1,7 +1,5 @@
 """Decodes bytes into the value that they mean, so that two encodings of one value are equal."""
 
-from __future__ import annotations
-
 import io
 import math
 import struct
@@ -26,7 +24,7 @@ def meaning(of: Type, data: bytes | None, keeps_scale: bool = True) -> Hashable:
     if data is None or not data and of.kind not in ("tuple", "user"):
         return data
     if of.kind in ("tuple", "user"):
-        found = [meaning(part_type, part, keeps_scale) for part_type, part in zip(of.parts, parts(data))]
+        found = [meaning(part_type, part, keeps_scale) for part_type, part in zip(of.parts, parts(data), strict=False)]
         # ALTER TYPE may have added fields that `of` does not have.
         found += list(parts(data))[len(of.parts) :]
         while found and found[-1] is None:
@@ -34,7 +32,7 @@ def meaning(of: Type, data: bytes | None, keeps_scale: bool = True) -> Hashable:
         return tuple(found)
     if of.kind in ("list", "set", "map"):
         items = [meaning(of.parts[at % len(of.parts)], part, keeps_scale) for at, part in enumerate(parts(data, 4))]
-        return tuple(items) if of.kind == "list" else frozenset(zip(*[iter(items)] * len(of.parts)))
+        return tuple(items) if of.kind == "list" else frozenset(zip(*[iter(items)] * len(of.parts), strict=False))
     if of.kind == "vector":
         return tuple(meaning(of.parts[0], element, keeps_scale) for element in _elements(of, data))
     if of.kind == "decimal":

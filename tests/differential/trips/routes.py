@@ -1,7 +1,5 @@
 """Runs the tools on the data sets, and has the results compared."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess
