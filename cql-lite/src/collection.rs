@@ -246,9 +246,9 @@ pub fn sort_parts(ty: &CqlType, wire: &[u8]) -> Result<Bytes, ValueError> {
         CqlType::Set(element) => encode_set(element, each(element, all_elements(wire, 1)?)?),
         CqlType::Map(key, value) => {
             let elements = all_elements(wire, 2)?;
-            let pairs = elements.chunks_exact(2).filter_map(|pair| Some((pair.first()?, pair.get(1)?)));
+            let pairs = elements.as_chunks().0.iter();
             let entries: Result<Vec<_>, ValueError> =
-                pairs.map(|(k, v)| Ok((sort_parts(key, k)?, sort_parts(value, v)?))).collect();
+                pairs.map(|[k, v]| Ok((sort_parts(key, k)?, sort_parts(value, v)?))).collect();
             encode_map(key, entries?)
         }
         CqlType::Tuple(types) => sort_fields(types.iter(), types.len(), wire),

@@ -104,6 +104,7 @@ impl TlsOptions {
         for certificate in authority.certificates()? {
             roots.add(certificate).map_err(|error| authority.malformed_certificate(&error))?;
         }
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let provider = Arc::new(crypto::ring::default_provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
         let verifier = verifier.map_err(|error| wrong(&authority.name, &error))?;

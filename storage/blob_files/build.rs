@@ -7,6 +7,8 @@ fn main() -> Result<(), String> {
         .include(rocksdb.join("include"))
         .std("c++23")
         .flag_if_supported("-Wno-unused-parameter")
+        // GCC suspects the constructors of the vectors that cxx generates.
+        .flag_if_supported("-Wno-maybe-uninitialized")
         .compile("starling_blob_files");
     println!("cargo:rerun-if-changed=src");
     Ok(())

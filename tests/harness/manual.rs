@@ -23,9 +23,9 @@ pub struct Block<'a> {
 /// The fenced blocks of a page, in order.
 pub fn blocks(page: &str) -> Vec<Block<'_>> {
     let parts: Vec<&str> = page.split("```").collect();
-    let blocks = parts.chunks_exact(2).map(|pair| {
-        let (language, code) = pair[1].split_once('\n').unwrap();
-        Block { language, code, before: pair[0] }
+    let blocks = parts.as_chunks().0.iter().map(|&[before, block]| {
+        let (language, code) = block.split_once('\n').unwrap();
+        Block { language, code, before }
     });
     blocks.collect()
 }

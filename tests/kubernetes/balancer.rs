@@ -85,7 +85,7 @@ impl Balancer {
 }
 
 async fn accept(listener: TcpListener, backends: Backends) {
-    for turn in 0_usize.. {
+    for turn in 0..usize::MAX {
         let (client, _) = listener.accept().await.unwrap();
         let ready = backends.lock().unwrap().clone();
         if !ready.is_empty() {

@@ -24,8 +24,8 @@ fn literals(source: &Source, text: &str) -> Vec<String> {
     let before_tests = source.code.split("\n#[test]").next().unwrap();
     let quotes = before_tests.match_indices('"').map(|(at, _)| at);
     let quotes: Vec<usize> = quotes.filter(|at| !source.code[..*at].ends_with(['r', '#'])).collect();
-    let literal = |pair: &[usize]| text[pair[0] + 1..pair[1]].split("\\\n").map(str::trim_start).collect();
-    quotes.chunks_exact(2).map(literal).collect()
+    let literal = |&[start, end]: &[usize; 2]| text[start + 1..end].split("\\\n").map(str::trim_start).collect();
+    quotes.as_chunks().0.iter().map(literal).collect()
 }
 
 fn may_advise(message: &str) -> bool {

@@ -39,7 +39,7 @@ fn untested_statements(page: &str) -> Vec<&str> {
     let paragraphs = parts.iter().step_by(2).flat_map(|prose| prose.split("\n\n"));
     let indented = paragraphs.filter(|paragraph| paragraph.lines().all(|line| line.starts_with("    ")));
     let (mut found, mut previous) = (Vec::from_iter(indented.filter_map(statement_in)), "");
-    for pair in parts.chunks_exact(2) {
+    for pair in parts.as_chunks::<2>().0 {
         let (language, code) = pair[1].split_once('\n').unwrap_or_default();
         let is_output = previous == "sql" && pair[0].trim().is_empty();
         let may_be_cql = match language {

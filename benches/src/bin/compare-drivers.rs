@@ -130,7 +130,8 @@ async fn main() -> Result<()> {
     let mut clients = clients.map(|(name, client)| (name, Arc::new(client), Vec::new()));
     for round in 0..=arguments.rounds {
         for (_, client, results) in &mut clients {
-            results.extend(Some(measure(client, &arguments).await?).filter(|_| round > 0));
+            let result = measure(client, &arguments).await?;
+            results.extend((round > 0).then_some(result));
         }
     }
     println!("| medians | requests per second | client's CPU per request, us | p99, us |\n| --- | --- | --- | --- |");

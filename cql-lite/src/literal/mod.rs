@@ -237,10 +237,8 @@ pub(crate) fn parse_hex(text: &str) -> Option<Vec<u8>> {
         return None;
     }
     let mut out = Vec::with_capacity(text.len() / 2);
-    for pair in text.as_bytes().chunks_exact(2) {
-        if let [high, low] = pair {
-            out.push((digit(*high)? << 4) | digit(*low)?);
-        }
+    for [high, low] in text.as_bytes().as_chunks().0 {
+        out.push((digit(*high)? << 4) | digit(*low)?);
     }
     Some(out)
 }

@@ -474,7 +474,7 @@ proptest! {
         let names = if named { values.iter().map(|_| text.as_str()).collect() } else { Vec::new() };
         let v5 = version >= 5;
         let serial_consistency = serial.then_some(Level::LocalSerial);
-        let keyspace = Some(text.as_str()).filter(|_| named);
+        let keyspace = named.then_some(text.as_str());
         let now_s = now.filter(|_| v5);
         let parameters = QueryParameters {
             consistency: LEVELS[level], values: values.clone(), names, skip_metadata: *skip_metadata, page_size: *page_size,

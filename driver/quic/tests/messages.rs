@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// The client's connection, its halves, and the server's halves.
 async fn connected() -> (Connection, (Reader, Writer), (Reader, Writer)) {
     let identity = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
+    #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
     let (certificate, provider) = (identity.cert.der().clone(), Arc::new(crypto::ring::default_provider()));
     let key = PrivateKeyDer::try_from(identity.signing_key.serialize_der()).unwrap();
     let mut roots = RootCertStore::empty();

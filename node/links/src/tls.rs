@@ -134,6 +134,7 @@ impl Credentials {
         let is_newer = newest > FormatVersion::OLDEST;
         let protocols: Vec<Vec<u8>> =
             is_newer.then_some(ALPN).into_iter().chain([ALPN_OF_VERSION_1]).map(<[u8]>::to_vec).collect();
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider.clone()).build()?;
         let mut server = rustls::ServerConfig::builder_with_provider(provider.clone())

@@ -64,10 +64,11 @@ pub fn may_be_in(text: &str) -> bool {
 /// If there is no terminal, or it is closed before the answer is complete.
 pub fn ask(question: &str) -> io::Result<String> {
     let mut terminal = OpenOptions::new().read(true).write(true).open(TERMINAL)?;
-    let input = HiddenInput::new(terminal.try_clone()?)?;
+    let mut input = HiddenInput::new(terminal.try_clone()?)?;
     terminal.write_all(question.as_bytes())?;
-    let config = rpassword::ConfigBuilder::new().input_reader(input).output_discard().build();
+    let config = rpassword::ConfigBuilder::new().input_reader(&mut input).output_discard().build();
     let answer = rpassword::read_password_with_config(config);
+    drop(input);
     // The key that ended the answer was not shown either.
     terminal.write_all(b"\n")?;
     answer

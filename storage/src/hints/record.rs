@@ -71,7 +71,7 @@ impl Summary {
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Summary, FormatError> {
         let rest = versioned(bytes)?;
-        let mut numbers = rest.chunks_exact(8).filter_map(|chunk| chunk.try_into().ok()).map(u64::from_be_bytes);
+        let mut numbers = rest.as_chunks().0.iter().copied().map(u64::from_be_bytes);
         let mut next = || numbers.next().ok_or(FormatError::Truncated);
         let (count, size_bytes, oldest_ms) = (next()?, next()?, next()?);
         let summary = Summary { count, size_bytes, oldest_ms, first: next()?, next: next()? };

@@ -64,7 +64,7 @@ impl Engine for HookedEngine {
     fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
         run(&self.before_read);
         let snapshot = self.engine.snapshot()?;
-        if self.passes.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err() {
+        if self.passes.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err() {
             run(&self.after_snapshot);
         }
         Ok(snapshot)

@@ -166,7 +166,7 @@ struct Interrupted {
 
 impl Terms for Interrupted {
     fn terms(&self, path: Option<&[u8]>, value: &[u8], found: &mut dyn FnMut(&[u8])) {
-        if self.countdown.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)) == Ok(1) {
+        if self.countdown.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)) == Ok(1) {
             let (store, (sender, receiver)) = (self.store.get().unwrap().upgrade().unwrap(), mpsc::channel());
             std::thread::spawn(move || {
                 sender.send(store.commit(&[set_of(b"key", 1..2, 30)], Durability::NoSync).is_ok())

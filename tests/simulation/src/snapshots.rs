@@ -109,7 +109,8 @@ impl World {
         self.snapshot_requests_us.push(self.now());
         if self.shape.mix.is_some() && !self.random.one_in(4) {
             let late = self.random.below(self.machines.len() as u64) as usize;
-            self.late_for_snapshot = Some((late, self.now() + self.random.below(LATE_US_MAX))).filter(|_| late != node);
+            let until_us = self.now() + self.random.below(LATE_US_MAX);
+            self.late_for_snapshot = (late != node).then_some((late, until_us));
         }
         self.after(POLL_INTERVAL_US, Event::PollSnapshot { number });
         self.carry_out(node);

@@ -117,7 +117,7 @@ impl Node {
                 (generations.get(&host).is_some_and(|(_, until_us)| now_us < *until_us), Trouble::Restarted),
             ];
             troubles.extend(signs.into_iter().find(|(holds, _)| *holds).map(|(_, trouble)| (host, trouble)));
-            for other in silent_there.chunks_exact(16).filter_map(|id| Uuid::from_slice(id).ok()) {
+            for other in silent_there.as_chunks().0.iter().copied().map(Uuid::from_bytes) {
                 troubles.entry(HostId(other)).or_insert(Trouble::SilentTo(host));
             }
         }

@@ -62,6 +62,7 @@ impl ServerCertVerifier for Credulous {
     }
 
     fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
     }
 }
@@ -93,6 +94,7 @@ impl Stranger {
 
     /// An endpoint that accepts, whoever comes.
     pub fn listen(&self) -> quinn::Endpoint {
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let (chain, key) = self.identity.as_ref().unwrap();
         let mut tls = rustls::ServerConfig::builder_with_provider(provider)
@@ -109,6 +111,7 @@ impl Stranger {
 
     /// An endpoint that dials.
     pub fn dialler(&self) -> quinn::Endpoint {
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])

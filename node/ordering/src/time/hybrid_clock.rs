@@ -76,7 +76,7 @@ impl HybridClock {
             let next = wall.max(last.saturating_add(1));
             (next <= ceiling && next - wall <= self.settings.max_skew_us).then_some(next)
         };
-        match self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next) {
+        match self.last.try_update(Ordering::Relaxed, Ordering::Relaxed, next) {
             Ok(last) => {
                 let stamp = wall.max(last.saturating_add(1));
                 debug_assert!(stamp > last, "a timestamp is greater than all earlier timestamps");

@@ -150,7 +150,7 @@ impl WrittenColumn {
             | Change::Prepend(term)
             | Change::Increase(term, _)
             | Change::SetField(_, term) => (term, None),
-            Change::SetElement { key, value } => (value, Some(key).filter(|_| matches!(cql_type, CqlType::Map(..)))),
+            Change::SetElement { key, value } => (value, matches!(cql_type, CqlType::Map(..)).then_some(key)),
             Change::Clear | Change::Remove(_) | Change::DeleteElement(_) | Change::Count { .. } => return Ok(()),
         };
         let TermValue::Value(wire) = term.evaluate(environment)? else { return Ok(()) };

@@ -47,6 +47,7 @@ pub(in crate::server) fn acceptor(
     };
     let chain: Vec<CertificateDer<'static>> = read_certificates(certificate)?;
     let key = PrivateKeyDer::from_pem_file(key).with_context(|| format!("private key {}", key.display()))?;
+    #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()

@@ -57,6 +57,7 @@ impl SpanExporter {
         let ((queue, spans), counts) = (mpsc::channel(QUEUE_MAX), Arc::<SpanCounts>::default());
         if let Some(endpoint) = &settings.otlp_endpoint {
             // An error only means that the process has a provider already.
+            #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
             let _ = rustls::crypto::ring::default_provider().install_default();
             let url = reqwest::Url::parse(&format!("{}{PATH}", endpoint.trim_end_matches(PATH).trim_end_matches('/')));
             let url = url.context("otlp_endpoint")?;
@@ -212,6 +213,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = reqwest::Url::parse(&format!("http://{}{PATH}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(axum::serve(listener, routes).into_future());
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = client(&url, "x-team=shop, authorization=Bearer%20a=").unwrap();
         Collector { client, url, resource: Resource::default() }.send(Vec::new()).await

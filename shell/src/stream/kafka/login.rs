@@ -47,6 +47,7 @@ impl KafkaArgs {
         if roots.add_parsable_certificates(authorities).0 == 0 {
             return Err("no certificate authority was found for Kafka. Give one with --kafka-tls-authority".into());
         }
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
             .with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);

@@ -52,6 +52,7 @@ impl Tokens {
     pub fn of_server(url: &str, (id, secret): (&str, &str), scope: Option<&str>) -> Result<Tokens, String> {
         let url = reqwest::Url::parse(url).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
         let url = url.ok_or("--kafka-token-url is not of the form https://HOST/PATH")?;
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let _ = crypto::ring::default_provider().install_default();
         // A redirect would take the secret elsewhere.
         let builder = reqwest::Client::builder().timeout(TIMEOUT).redirect(reqwest::redirect::Policy::none());

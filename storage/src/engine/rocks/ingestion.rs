@@ -68,11 +68,7 @@ impl RocksEngine {
                 let (family, count) = (self.family(space)?, paths.len() as u64);
                 self.stop_on(self.db.ingest_external_file_cf_opts(family, &options, paths))?;
                 let add = |files: u64| Some(files.saturating_add(count));
-                _ = self.background.ingested_files[space.index()].fetch_update(
-                    Ordering::Relaxed,
-                    Ordering::Relaxed,
-                    add,
-                );
+                _ = self.background.ingested_files[space.index()].try_update(Ordering::Relaxed, Ordering::Relaxed, add);
             }
         }
         Ok(())

@@ -63,7 +63,7 @@ impl Journal<'_> {
     pub fn spend_refresh_budget(&self, bytes: usize) {
         self.state().progress.lock().refreshed_bytes += bytes as u64 / 2;
         let spend = |written_bytes: u64| Some(written_bytes.saturating_sub(bytes as u64 / 2));
-        _ = self.state().written_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
+        _ = self.state().written_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, spend);
     }
 
     pub(in crate::trees) fn refresh_uncounted(

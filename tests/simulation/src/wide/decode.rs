@@ -93,7 +93,7 @@ pub fn row(columns: &[Column], cells: &[Option<Bytes>]) -> Result<Row, String> {
             Column::B => row.blob = Some(blob::number(cell).ok_or("a blob that nobody wrote")?),
             Column::M => {
                 let elements = elements(cell, 2)?;
-                row.map = elements.chunks_exact(2).map(|pair| (pair[0], i64::from(pair[1]))).collect();
+                row.map = elements.as_chunks().0.iter().map(|&[key, value]| (key, i64::from(value))).collect();
             }
             Column::T => row.set = elements(cell, 1)?,
         }

@@ -153,7 +153,7 @@ impl Dispatcher {
             return next(stored_us);
         }
         let (Ok(last_us) | Err(last_us)) =
-            self.lifted_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last_us| Some(next(last_us)));
+            self.lifted_us.try_update(Ordering::Relaxed, Ordering::Relaxed, |last_us| Some(next(last_us)));
         self.context.clock.note_write(next(last_us).unsigned_abs(), || false);
         next(last_us)
     }

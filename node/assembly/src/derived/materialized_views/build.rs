@@ -90,12 +90,9 @@ fn record(work: &mut Work<'_>, range: (Token, Token)) {
 /// The build that a restart has interrupted, if the epoch log does not have its range yet.
 fn stored_build(work: &Work<'_>) -> Option<Build> {
     let stored = work.context().store.meta().get(PROGRESS_KEY).ok()??;
-    let numbers: Vec<i64> =
-        stored.chunks_exact(8).filter_map(|number| Some(i64::from_be_bytes(number.try_into().ok()?))).collect();
+    let numbers: Vec<i64> = stored.as_chunks().0.iter().copied().map(i64::from_be_bytes).collect();
     let own = [work.plan.table.table.id.0.into(), work.upkeep.since_epoch.cast_signed()];
-    let &[_, _, start, reached, end] = numbers.chunks_exact(NUMBERS).find(|build| build.starts_with(&own))? else {
-        return None;
-    };
+    let &[_, _, start, reached, end] = numbers.as_chunks::<NUMBERS>().0.iter().find(|build| build.starts_with(&own))?;
     work.plan.definition.build.first_gap((Token(start), Token(end)))?;
     Some(Build::new(Token(start), (Token(reached), Token(end)), work.context()))
 }

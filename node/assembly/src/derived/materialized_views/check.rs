@@ -50,7 +50,7 @@ impl Checks {
         let since_epoch = plan.definition.build.since_epoch;
         let own = [plan.table.table.id.0.into(), since_epoch.cast_signed()];
         let Some(&[_, _, epoch, reached, end, next_start, next_end]) =
-            saved.chunks_exact(NUMBERS).find(|view| view.starts_with(&own))
+            saved.as_chunks::<NUMBERS>().0.iter().find(|view| view.starts_with(&own))
         else {
             return Checks { replicas_epoch: since_epoch, ..Checks::default() };
         };
@@ -81,7 +81,7 @@ impl Checks {
 /// The stored form of the checks that are owed.
 pub(super) fn load(context: &Context) -> Vec<i64> {
     let stored = context.store.meta().get(OWED_KEY).ok().flatten().unwrap_or_default();
-    stored.chunks_exact(8).filter_map(|number| Some(i64::from_be_bytes(number.try_into().ok()?))).collect()
+    stored.as_chunks().0.iter().copied().map(i64::from_be_bytes).collect()
 }
 
 /// Stores the checks that are owed, if they differ from `saved`. An operator's check ends with the node.

@@ -66,8 +66,7 @@ impl NodeClock {
         if self.stored.latest() > now + self.max_skew_us {
             self.expect_future_data();
         }
-        let _ =
-            self.future_until.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |until| (until < now).then_some(0));
+        let _ = self.future_until.try_update(Ordering::Relaxed, Ordering::Relaxed, |until| (until < now).then_some(0));
     }
 
     fn expect_future_data(&self) {

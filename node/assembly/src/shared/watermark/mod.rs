@@ -94,7 +94,7 @@ impl RepairWatermark {
         let stored_s = stored.and_then(|value| Some(i64::from_be_bytes(value.get(..8)?.try_into().ok()?)));
         let stored_s = stored_s.unwrap_or(i64::MIN);
         let stored = store.meta().get(TABLES_KEY).ok().flatten().unwrap_or_default();
-        let tables = stored.chunks_exact(12).filter_map(|table| {
+        let tables = stored.as_chunks::<12>().0.iter().filter_map(|table| {
             let (id, at_s) = table.split_first_chunk()?;
             Some((TableId(u32::from_be_bytes(*id)), i64::from_be_bytes(at_s.try_into().ok()?)))
         });
@@ -119,7 +119,7 @@ impl RepairWatermark {
     pub fn raise_floor(&self, now_s: i64) {
         let floor_s = now_s.saturating_sub(self.margin_s);
         let moved = |before_s: i64| (before_s < floor_s || before_s > now_s).then_some(floor_s);
-        let _ = self.floor_s.fetch_update(Ordering::SeqCst, Ordering::SeqCst, moved);
+        let _ = self.floor_s.try_update(Ordering::SeqCst, Ordering::SeqCst, moved);
     }
 
     /// The stamp up to which ballots and logged batches of a table are too old. `None` until this node's clock has been trusted:

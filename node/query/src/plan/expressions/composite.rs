@@ -263,8 +263,7 @@ pub(crate) fn assemble_shown(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> 
     match cql_type {
         CqlType::List(_) => encode_list_with_nulls(&values),
         CqlType::Map(key, _) if values.iter().step_by(2).all(Option::is_some) => {
-            let entries =
-                values.chunks_exact(2).filter_map(|pair| Some((pair.first()?.as_ref()?, pair.get(1)?.as_ref())));
+            let entries = values.as_chunks().0.iter().filter_map(|[key, value]| Some((key.as_ref()?, value.as_ref())));
             encode_map_with_nulls(key, entries.collect())
         }
         _ => return assemble(cql_type, values),

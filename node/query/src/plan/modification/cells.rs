@@ -224,9 +224,10 @@ impl Writer {
                     .collect()
             }
             CqlType::Map(key_type, _) => written_elements(wire, 2)?
-                .chunks_exact(2)
-                .filter_map(|pair| Some((pair.first()?, pair.get(1)?)))
-                .map(|(key, value)| Ok(self.live(Some(path(key_type, key, "Map key")?), shared(value))))
+                .as_chunks()
+                .0
+                .iter()
+                .map(|[key, value]| Ok(self.live(Some(path(key_type, key, "Map key")?), shared(value))))
                 .collect(),
             _ => {
                 let elements = written_elements(wire, 1)?;

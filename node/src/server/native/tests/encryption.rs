@@ -65,6 +65,7 @@ impl Files {
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates(&self.path("ca.pem")));
+        #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -70,7 +70,7 @@ impl Engine for GatedEngine {
     }
 
     fn snapshot(&self) -> Result<Box<dyn Snapshot + '_>, EngineError> {
-        let planted = self.panics_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let planted = self.panics_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         assert!(planted.is_err(), "planted");
         let mut is_shut = self.is_shut.lock();
         self.waiting.fetch_add(1, Ordering::Relaxed);

@@ -66,6 +66,7 @@ impl Archive {
         } else {
             // The HTTP client uses the process-wide TLS crypto provider. An error only means that a provider is already
             // installed.
+            #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
             let _ = rustls::crypto::ring::default_provider().install_default();
             let url = Url::parse(place).map_err(|error| format!("{place}: {error}"))?;
             let timeout = (CLIENT_TIMEOUT.0.to_owned(), CLIENT_TIMEOUT.1.to_owned());

@@ -132,7 +132,7 @@ impl<'a> RowWriter<'a> {
         let has_large_column = row.columns.iter().any(|column| table.columns.contains(&column.column.0));
         let pay =
             |debt_bytes: usize| (debt_bytes > 0).then(|| debt_bytes.saturating_sub(DEBT_PER_WRITE.max(fragment.len())));
-        let is_in_debt = || table.debt_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, pay).is_ok();
+        let is_in_debt = || table.debt_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, pay).is_ok();
         if row.deletion.is_none() && (!has_large_column || is_in_debt()) {
             return None;
         }

@@ -44,7 +44,11 @@ fn config(tls: &Tls) -> Result<ClientConfig> {
     for authority in CertificateDer::pem_file_iter(&tls.authority)? {
         trusted.add(authority?)?;
     }
-    let config = ClientConfig::builder().with_root_certificates(trusted);
+    #[expect(deprecated, reason = "decision 2 keeps the provider `ring`")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(trusted);
     Ok(match &tls.certificate {
         Some((certificate, private_key)) => {
             let chain = CertificateDer::pem_file_iter(certificate)?.collect::<Result<_, _>>()?;

@@ -202,7 +202,7 @@ impl Driver for Scylla {
     fn routed(&self, keyspace: &str, table: &str, insert: &PreparedStatement, key: &[Bound]) -> Result<Routed> {
         let token = insert.calculate_token(&key)?.context("the statement is not routed by token")?;
         let state = self.session.get_cluster_state();
-        let replicas = state.get_token_endpoints(keyspace, table, token);
+        let replicas = state.try_get_token_endpoints(keyspace, table, token)?;
         let replicas = replicas.iter().map(|(node, _)| node.address.ip()).collect();
         Ok(Routed { token: token.value(), replicas })
     }
