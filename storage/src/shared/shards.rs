@@ -1,5 +1,7 @@
 //! The shards of a store: the locks that order commits and all other changes of a partition.
 
+use std::ops::{Deref, DerefMut};
+
 use parking_lot::{Mutex, MutexGuard};
 use starling_model::model::Mutation;
 use starling_planted::{Bug, is_planted};
@@ -17,10 +19,54 @@ struct Shard {
     dead_runs: Mutex<DeadRuns>,
 }
 
+/// Who gets a shard's lock when its holder releases it.
+#[derive(Clone, Copy)]
+enum Release {
+    /// Whichever thread runs first, which is the fastest way for commits to share a lock.
+    ToFirstThread,
+    /// A thread that waits. Otherwise, background work that locks again at once could starve the commits.
+    ToWaitingThread,
+}
+
+/// The lock of a shard's recent commits.
+pub(crate) struct RecentGuard<'a> {
+    /// `None` only while this is dropped.
+    guard: Option<MutexGuard<'a, RecentCommits>>,
+    release: Release,
+}
+
+impl Deref for RecentGuard<'_> {
+    type Target = RecentCommits;
+
+    fn deref(&self) -> &RecentCommits {
+        self.guard.as_ref().expect("the lock is held")
+    }
+}
+
+impl DerefMut for RecentGuard<'_> {
+    fn deref_mut(&mut self) -> &mut RecentCommits {
+        self.guard.as_mut().expect("the lock is held")
+    }
+}
+
+impl Drop for RecentGuard<'_> {
+    fn drop(&mut self) {
+        if let (Some(guard), Release::ToWaitingThread) = (self.guard.take(), self.release) {
+            MutexGuard::unlock_fair(guard);
+        }
+    }
+}
+
+impl Shard {
+    fn lock(&self, release: Release) -> RecentGuard<'_> {
+        RecentGuard { guard: Some(self.recent.lock()), release }
+    }
+}
+
 /// A locked shard. Its commit has ended once this is dropped.
 pub(crate) struct LockedShard<'a> {
     pub number: usize,
-    pub recent: MutexGuard<'a, RecentCommits>,
+    pub recent: RecentGuard<'a>,
     dead_runs: &'a Mutex<DeadRuns>,
     /// Whether reads skip runs of dead rows, which writes may end.
     has_dead_runs: bool,
@@ -28,8 +74,8 @@ pub(crate) struct LockedShard<'a> {
 }
 
 impl<'a> LockedShard<'a> {
-    fn new(number: usize, shard: &'a Shard) -> Self {
-        let recent = shard.recent.lock();
+    fn new(number: usize, shard: &'a Shard, release: Release) -> Self {
+        let recent = shard.lock(release);
         let has_dead_runs = shard.dead_runs.lock().begin_commit();
         LockedShard { number, recent, dead_runs: &shard.dead_runs, has_dead_runs, is_all_touched: false }
     }
@@ -85,17 +131,21 @@ impl Shards {
 
     /// Locks one shard, and begins a commit in it.
     pub(crate) fn lock(&self, number: usize) -> LockedShard<'_> {
-        LockedShard::new(number, &self.0[number])
+        LockedShard::new(number, &self.0[number], Release::ToWaitingThread)
     }
 
     /// Locks the shards whose bits are set, in order, and begins a commit in each.
     pub(crate) fn lock_set(&self, wanted: u64) -> Vec<LockedShard<'_>> {
+        self.lock_each(wanted, Release::ToFirstThread)
+    }
+
+    fn lock_each(&self, wanted: u64, release: Release) -> Vec<LockedShard<'_>> {
         let shards = self.0.iter().enumerate().filter(|(number, _)| wanted & (1 << number) != 0);
-        shards.map(|(number, shard)| LockedShard::new(number, shard)).collect()
+        shards.map(|(number, shard)| LockedShard::new(number, shard, release)).collect()
     }
 
     pub(crate) fn lock_all(&self) -> Vec<LockedShard<'_>> {
-        self.lock_set(u64::MAX)
+        self.lock_each(u64::MAX, Release::ToWaitingThread)
     }
 
     pub(crate) fn lock_of(&self, tokens: impl Iterator<Item = Token>) -> Vec<LockedShard<'_>> {
@@ -103,8 +153,8 @@ impl Shards {
     }
 
     /// Locks one shard without beginning a commit.
-    pub(crate) fn recent(&self, number: usize) -> MutexGuard<'_, RecentCommits> {
-        self.0[number].recent.lock()
+    pub(crate) fn recent(&self, number: usize) -> RecentGuard<'_> {
+        self.0[number].lock(Release::ToWaitingThread)
     }
 
     /// Locks one shard after the other.
@@ -119,5 +169,42 @@ impl Shards {
 
     pub(crate) fn dead_runs(&self, number: usize) -> &Mutex<DeadRuns> {
         &self.0[number].dead_runs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::mpsc;
+    use std::{fs, thread};
+
+    use super::*;
+
+    /// Whether a commit that waits for the lock gets it before `lock` gets it a second time.
+    fn commit_comes_between<T>(shards: &Shards, lock: impl Fn() -> T) -> bool {
+        let (has_committed, (sender, receiver)) = (AtomicBool::new(false), mpsc::channel());
+        thread::scope(|scope| {
+            let first = lock();
+            scope.spawn(|| {
+                sender.send(fs::canonicalize("/proc/thread-self").unwrap()).unwrap();
+                let _locked = shards.lock_set(1);
+                has_committed.store(true, Ordering::Relaxed);
+            });
+            let state = receiver.recv().unwrap().join("stat");
+            while !fs::read_to_string(&state).unwrap().contains(") S ") {
+                thread::yield_now();
+            }
+            drop(first);
+            let _second = lock();
+            has_committed.load(Ordering::Relaxed)
+        })
+    }
+
+    #[test]
+    fn background_work_that_locks_again_lets_a_waiting_commit_go_first() {
+        let shards = Shards::new(2);
+        assert!(commit_comes_between(&shards, || shards.lock_all()));
+        assert!(commit_comes_between(&shards, || shards.lock(0)));
+        assert!(commit_comes_between(&shards, || shards.recent(0)));
     }
 }
