@@ -60,8 +60,12 @@ build: setup-build
 book: setup-book
 	@deploy/book/build "$(BOOK)"
 
+# The compiler's C++ library may be newer than the system's, so the binary contains it. The linker takes the static
+# library because it finds that directory first.
 dist: setup-build setup-book
-	$(CARGO) build --profile dist --locked --bin starling
+	mkdir -p "$(CARGO_TARGET_DIR)/static"
+	ln -sf "$$($${CXX:-c++} -print-file-name=libstdc++.a)" "$(CARGO_TARGET_DIR)/static"
+	$(CARGO) rustc --profile dist --locked --bin starling -- -L "native=$(CARGO_TARGET_DIR)/static"
 	deploy/package/build "$(CARGO_TARGET_DIR)/dist/starling" "$(CARGO_TARGET_DIR)/packages"
 	deploy/wheel/build "$(CARGO_TARGET_DIR)/packages"
 
