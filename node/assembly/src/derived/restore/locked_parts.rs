@@ -46,14 +46,20 @@ fn read(checkpoint: &Store, slot: &Slot) -> Result<Option<Partition>, String> {
 }
 
 impl FoundLock {
-    fn commit_in(&mut self, checkpoint: &Store) -> Result<Option<Commit>, String> {
-        if let Some([state, commit]) = &self.decider {
+    fn add_proposal(&mut self, checkpoint: &Store) -> Result<(), String> {
+        if let Some([state, _]) = &self.decider {
             let state = read(checkpoint, state)?.as_ref().map(acceptor::decode).transpose().map_err(damaged)?;
             let known = self.latest.take().into_iter().chain(state.and_then(|state| state.accepted));
             self.latest = known.max_by_key(|accepted| accepted.ballot);
-            if let Some(record) = read(checkpoint, commit)? {
-                return note::commit_of(&record).map_err(damaged);
-            }
+        }
+        Ok(())
+    }
+
+    fn commit_in(&self, checkpoint: &Store) -> Result<Option<Commit>, String> {
+        if let Some([_, commit]) = &self.decider
+            && let Some(record) = read(checkpoint, commit)?
+        {
+            return note::commit_of(&record).map_err(damaged);
         }
         let stored = read(checkpoint, &self.decision)?;
         let note = stored.as_ref().map(note::of_partition).transpose().map_err(damaged)?.flatten();
@@ -110,15 +116,21 @@ impl Locks {
     }
 
     /// The writes to the locked partitions whose commits are in a checkpoint.
-    pub fn committed_in(&mut self, checkpoint: &Store) -> Result<Found, String> {
+    pub fn committed_in(&self, checkpoint: &Store) -> Result<Found, String> {
         let mut found = Found::new();
-        for (place, lock) in &mut self.0 {
+        for (place, lock) in &self.0 {
             lock.commit_in(checkpoint)?.map_or(Ok(()), |commit| add_part(&mut found, &commit, place))?;
         }
         Ok(found)
     }
 
-    /// The writes whose commits are in the latest proposal of their deciding partition. Call [`Locks::committed_in`] for each
+    /// Remembers a checkpoint's proposals of the deciding partitions, unless later ones are known.
+    #[doc(hidden)]
+    pub fn add_proposals(&mut self, checkpoint: &Store) -> Result<(), String> {
+        self.0.values_mut().try_for_each(|lock| lock.add_proposal(checkpoint))
+    }
+
+    /// The writes whose commits are in the latest proposal of their deciding partition. Call [`Locks::add_proposals`] for each
     /// checkpoint first.
     #[doc(hidden)]
     pub fn proposed(&self) -> Result<Found, String> {
@@ -147,6 +159,7 @@ pub fn find(checkpoints: &[Store], table: &Table) -> Result<Found, String> {
     let (mut locks, mut found) = (Locks::default(), Found::new());
     checkpoints.iter().try_for_each(|checkpoint| locks.add(checkpoint, table))?;
     for checkpoint in checkpoints {
+        locks.add_proposals(checkpoint)?;
         found.append(&mut locks.committed_in(checkpoint)?);
     }
     found.append(&mut locks.proposed()?);

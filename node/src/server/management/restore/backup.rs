@@ -135,7 +135,10 @@ impl Backup {
         }
         for checkpoint in Vec::from_iter(self.intact().filter(|_| !locks.is_empty()).cloned()) {
             let mut more = locks.clone();
-            let read = move |store: Store, _| more.committed_in(&store).map(|found| (found, more));
+            let read = move |store: Store, _| {
+                more.add_proposals(&store)?;
+                more.committed_in(&store).map(|found| (found, more))
+            };
             match open_and(&self.reader, &checkpoint, &wanted, read).await {
                 Ok((found, more)) => {
                     self.batches.entry(checkpoint.number).or_default().extend(found);
