@@ -2,6 +2,7 @@
 //!
 //! The compiler checks the classes that the shims derive from, also in the private and experimental headers. It cannot
 //! check the copied structs, the layouts of files, or the wording of errors. So those are looked up in RocksDB's sources.
+#![doc(hidden)]
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -75,7 +76,6 @@ const ASSUMPTIONS: [Assumption; 13] = [
 ///
 /// # Errors
 /// If an assumption is false, or a file cannot be read.
-#[doc(hidden)]
 pub fn checked_sources() -> Result<PathBuf, String> {
     // Set by librocksdb-sys, which has the sources.
     let manifest =

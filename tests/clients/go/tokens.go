@@ -26,6 +26,8 @@ type recorder struct {
 func (r *recorder) Pick(statement gocql.ExecutableStatement) gocql.NextHost {
 	if key, err := statement.GetRoutingKey(); err == nil && key != nil {
 		r.key, r.picked = key, nil
+		// At a session's start, the driver gives the keyspaces only to a token-aware policy that is not wrapped.
+		r.KeyspaceChanged(gocql.KeyspaceUpdateEvent{Keyspace: statement.Keyspace()})
 		next := r.HostSelectionPolicy.Pick(statement)
 		for host := next(); host != nil; host = next() {
 			r.picked = append(r.picked, host.Info().ConnectAddress().String())

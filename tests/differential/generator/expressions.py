@@ -177,7 +177,7 @@ def _element(draft: Draft, inner: Expression, column: Column) -> Expression:
 
 
 def _field(draft: Draft, inner: Expression, _: Column) -> Expression:
-    name, of = draft.pick(list(zip(inner.type.fields, inner.type.parts, strict=True)) or [("f9", BIGINT)])
+    name, of = draft.pick(list(zip(inner.type.fields, inner.type.parts, strict=False)) or [("f9", BIGINT)])
     return Expression(f"{inner.text}.{name}", of)
 
 

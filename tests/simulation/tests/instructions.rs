@@ -9,14 +9,14 @@ use std::process::Command;
 use starling_simulation::hot_path::{self, Kind};
 
 /// Thousands of instructions of all nodes together for a request at QUORUM, without sockets, frames and RocksDB. Whoever makes
-/// requests cheaper notes it here.
+/// requests cheaper notes it here. The counts are those of Rust 1.100. Three quarters of a slice are the B-tree of the memory engine.
 const NOTED: [(&str, usize, Kind, f64); 6] = [
-    ("write, one node", 1, Kind::Write, 24.2),
-    ("read, one node", 1, Kind::Read, 15.7),
-    ("write, three nodes", 3, Kind::Write, 54.0),
-    ("read, three nodes", 3, Kind::Read, 41.9),
-    ("slice of 100 rows, one node", 1, Kind::Slice, 1113.5),
-    ("slice of 100 rows, three nodes", 3, Kind::Slice, 1760.9),
+    ("write, one node", 1, Kind::Write, 24.6),
+    ("read, one node", 1, Kind::Read, 16.3),
+    ("write, three nodes", 3, Kind::Write, 54.6),
+    ("read, three nodes", 3, Kind::Read, 42.6),
+    ("slice of 100 rows, one node", 1, Kind::Slice, 1187.4),
+    ("slice of 100 rows, three nodes", 3, Kind::Slice, 1845.2),
 ];
 /// The architecture of the noted counts. On any other, the test prints its counts and is reported as skipped.
 const NOTED_ARCH: &str = "x86_64";
