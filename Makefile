@@ -61,11 +61,12 @@ book: setup-book
 	@deploy/book/build "$(BOOK)"
 
 # The compiler's C++ library may be newer than the system's, so the binary contains it. The linker takes the static
-# library because it finds that directory first.
+# library because it finds that directory first. Packed relocations save 1.8 MB, and need glibc 2.36.
 dist: setup-build setup-book
 	mkdir -p "$(CARGO_TARGET_DIR)/static"
 	ln -sf "$$($${CXX:-c++} -print-file-name=libstdc++.a)" "$(CARGO_TARGET_DIR)/static"
-	$(CARGO) rustc --profile dist --locked --bin starling -- -L "native=$(CARGO_TARGET_DIR)/static"
+	$(CARGO) rustc --profile dist --locked --bin starling -- -L "native=$(CARGO_TARGET_DIR)/static" \
+		-C link-arg=-Wl,-z,pack-relative-relocs
 	deploy/package/build "$(CARGO_TARGET_DIR)/dist/starling" "$(CARGO_TARGET_DIR)/packages"
 	deploy/wheel/build "$(CARGO_TARGET_DIR)/packages"
 
