@@ -36,7 +36,8 @@
     <dependency>
       <groupId>io.debezium</groupId>
       <artifactId>debezium-connector-jdbc</artifactId>
-      <version>3.6.0.Final</version>
+      <!-- 3.6.0 needs a Hibernate artifact that could not be fetched. -->
+      <version>3.5.0.Final</version>
     </dependency>
   </dependencies>
   <build>
