@@ -1,5 +1,5 @@
 # Starling's commands. Both `make demo` and `make test` set up what they need (on Debian, as root, with apt);
-# elsewhere they name what is missing and stop.
+# elsewhere they name what is missing and stop. The tests also need the Python of .python-version, which is not installed for you.
 #
 # The target directory is outside the checkout, so that a new checkout reuses it (docs/decisions/0001-build.md).
 

@@ -19,7 +19,7 @@ struct Shard {
     dead_runs: Mutex<DeadRuns>,
 }
 
-/// Who gets a shard's lock when its holder releases it.
+/// The thread that gets a shard's lock next.
 #[derive(Clone, Copy)]
 enum Release {
     /// Whichever thread runs first, which is the fastest way for commits to share a lock.
