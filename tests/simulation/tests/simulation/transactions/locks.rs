@@ -245,6 +245,35 @@ fn decisions_do_not_pile_up_in_an_outage() -> bool {
     audit(&mut script, cast.y) == Some([-120, 320]) && second <= 2 * first
 }
 
+#[test]
+fn a_reused_decision_key_does_not_move_to_a_dead_node() {
+    let mut script = Script::new(Layout::of(3));
+    for table in ["a", "b"] {
+        let columns = "k int PRIMARY KEY, n bigint";
+        run(&mut script, 0, &format!("CREATE TABLE sim.{table} ({columns}) WITH transactional_mode = 'full'"));
+    }
+    let write = |key: i32| {
+        format!(
+            "BEGIN BATCH UPDATE sim.a SET n = 1 WHERE k = {key}; UPDATE sim.b SET n = 1 WHERE k = {key}; APPLY BATCH"
+        )
+    };
+    let cluster = script.node(0).unwrap().cluster_state().unwrap();
+    let first_replica = |key: i32| cluster.placement("sim").unwrap().replicas(Token::from_key(&key.to_be_bytes()))[0];
+    let [on_live_node, on_dead_node] = [0, 2].map(|node| {
+        let index = script.node(node).unwrap().cluster_state().unwrap().local_index;
+        (0..100).find(|key| first_replica(*key) == index).unwrap()
+    });
+    run(&mut script, 0, &write(on_live_node));
+    script.crash(2);
+    script.run_for(30_000);
+    run(&mut script, 0, &write(on_dead_node));
+    script.run_for(100);
+    // Both ranges have the same three replicas, and each keeps its first.
+    run(&mut script, 0, "ALTER KEYSPACE sim WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    assert!(script.is_moving());
+    run(&mut script, 0, &write(on_live_node));
+}
+
 /// Request ids count for ten minutes.
 fn request_ids_do_not_pile_up_in_an_outage() -> bool {
     let mut script = Script::new(Layout { purges: true, ..Layout::of(3) });

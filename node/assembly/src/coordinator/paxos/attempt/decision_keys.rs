@@ -4,13 +4,13 @@
 //! uses the same keys again and again, and each decision replaces the one before it. A key is free again once its attempt is aborted, or
 //! a quorum has applied all its writes. Whoever finds a later decision under the key of a lock knows that nothing is left to write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 use starling_message::attempt::{LATER_NOTES_SINCE, LaterLock};
 use starling_planted::Flaw;
 use starling_query::plan::transaction::Participant;
-use starling_ring::{ConsistencyLevel, Token};
+use starling_ring::{ConsistencyLevel, HostId, Token};
 use starling_storage::model::TableId;
 
 use super::state::Attempt;
@@ -26,8 +26,15 @@ const TOKEN_SPREAD: u64 = 1 << 20;
 /// Maximum number of free keys. When it is reached, all are forgotten, because some may belong to dropped keyspaces or to former replicas.
 const FREE_MAX: usize = 16_384;
 
-/// A table of decisions, and the indexes of some replicas.
-pub(super) type KeyGroup = (TableId, Vec<u16>);
+/// The keys that need the same nodes, so that any of them is available when the transaction's partition is.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct KeyGroup {
+    decisions: TableId,
+    /// The indexes of the replicas that reads ask, sorted.
+    replicas: Vec<u16>,
+    /// While the range moves: the old and the new replicas. Each set needs its own quorum.
+    movement: Option<[BTreeSet<HostId>; 2]>,
+}
 
 /// For each free key, the lock of its last attempt.
 #[derive(Default)]
@@ -66,7 +73,9 @@ fn group_of(cluster: &ClusterState, near: &Participant, token: Token) -> Option<
     }
     let mut replicas = ranges.read().replicas(token).to_vec();
     replicas.sort_unstable();
-    Some((near.table.decisions_id()?, replicas))
+    let movement =
+        ranges.movement(token).map(|one| [&one.from, &one.to].map(|set| set.hosts.iter().copied().collect()));
+    Some(KeyGroup { decisions: near.table.decisions_id()?, replicas, movement })
 }
 
 impl Proposer {
