@@ -20,6 +20,10 @@ use clap::Parser;
 
 use arguments::Arguments;
 
+/// The C library's allocator takes over a quarter of a seed's time.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(problem) = arguments.problem() {
