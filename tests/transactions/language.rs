@@ -46,10 +46,19 @@ fn writes_to_one_row_all_count_or_are_refused() {
         ),
         ("UPDATE t SET l += [4] ROW; UPDATE t SET l -= [4] ROW;", "multiple updates"),
         ("UPDATE t SET m += {5: 'b'} ROW; UPDATE t SET m += {5: 'a'} ROW;", "multiple updates"),
+        ("UPDATE t SET m += {5: 'b'} ROW; UPDATE t SET m -= {5} ROW;", "multiple updates"),
+        ("UPDATE t SET m[5] = 'b' ROW; UPDATE t SET m[2 + 3] = 'a' ROW;", "multiple updates"),
+        ("UPDATE t SET m[5] = 'b' ROW; UPDATE t SET m = {6: 'a'} ROW;", "multiple updates"),
+        ("LET a = (SELECT m FROM t ROW); UPDATE t SET m += a.m ROW; UPDATE t SET m[5] = 'a' ROW;", "multiple updates"),
+        (
+            "UPDATE t SET m += {5: 'b', 6: 'c'} ROW; UPDATE t SET m[3 + 4] = 'd' ROW; UPDATE t SET m -= {8} ROW;",
+            r#""m": {"5": "b", "6": "c", "7": "d"}"#,
+        ),
+        ("UPDATE t SET m -= {5, 6} ROW; DELETE m[6] FROM t ROW; UPDATE t SET m += {7: 'e'} ROW;", r#""m": {"7": "e"}"#),
         ("LET a = (SELECT n + 1 FROM t ROW); SELECT a.n;", "plain columns"),
         ("LET a = (SELECT n FROM t); SELECT a.n;", "needs WHERE"),
     ] {
-        let answer = run(&mut client, body) + &run(&mut client, "SELECT JSON n, l FROM t ROW;");
+        let answer = run(&mut client, body) + &run(&mut client, "SELECT JSON n, l, m FROM t ROW;");
         assert!(answer.contains(expected), "{body}: {answer}");
     }
 }

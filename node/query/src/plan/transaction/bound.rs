@@ -162,7 +162,7 @@ impl BoundTransaction {
         let of_read = bound.reads.first().map(|read| read.participant);
         bound.home = home.map(|(table, key)| bound.place_of(table, &key)).transpose()?.or(of_read);
         if !bound.plan.modifications.is_empty() {
-            check_written_once(&bound.writes, &bound.values)?;
+            check_written_once(&bound.writes, &context.environment(&bound.values, &Entropy::new(bound.entropy)))?;
         }
         bound.rehearse(context)?;
         Ok(bound)
