@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use starling_repair::reconcile;
 use starling_ring::HostId;
-use starling_storage::model::{Mutation, ReadResult, TableRef};
+use starling_storage::model::{Mutation, Partition, ReadResult, TableRef};
 
 use super::whole_partition;
 use crate::clients::GC_GRACE_S;
@@ -86,7 +86,21 @@ impl<'a> Disk<'a> {
         let held = self.partitions.entry((mutation.table, key.clone()));
         let Some(held) = held.or_insert_with(|| machine.read(&command)?.ok()) else { return true };
         let missed = ReadResult { partitions: vec![mutation.partition.clone()], ..ReadResult::default() };
-        let reconciled = reconcile(&command, vec![(0, held.clone()), (1, missed)]);
+        let partitions = held.partitions.iter().map(|held| rows_of(held, &mutation.partition)).collect();
+        let reconciled =
+            reconcile(&command, vec![(0, ReadResult { partitions, ..ReadResult::default() }), (1, missed)]);
         !reconciled.diffs.iter().any(|(replica, _)| *replica == 0)
+    }
+}
+
+/// A copy of a partition with only the rows that a write names. Comparing all rows for each write would take quadratic time.
+fn rows_of(held: &Partition, written: &Partition) -> Partition {
+    let places = written.rows.iter().filter_map(|(key, _)| held.rows.binary_search_by(|row| row.0.cmp(key)).ok());
+    Partition {
+        rows: places.map(|place| held.rows[place].clone()).collect(),
+        static_row: held.static_row.clone(),
+        deletion: held.deletion,
+        range_tombstones: held.range_tombstones.clone(),
+        ..Partition::empty(held.token, held.key.clone())
     }
 }
