@@ -131,6 +131,12 @@ pub enum Flaw {
     /// A commit that no replica has accepted prepares again, while its attempt holds the turns of earlier partitions.
     #[doc(hidden)]
     RejectedCommitPreparesAgain,
+    /// A coordinator begins all transactions at once, however slow their rounds are.
+    #[doc(hidden)]
+    AllTransactionsBegin,
+    /// A large proposal stays in the Paxos state, so each serial read carries it.
+    #[doc(hidden)]
+    LargeProposalStays,
 }
 
 #[cfg(feature = "planted")]

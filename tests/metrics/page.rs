@@ -13,6 +13,7 @@ pub const BOUNDED: &[&str] = &[
     "partition_lock_requests",
     "paxos_requests",
     "transaction_waiters",
+    "transactions_queued",
     "admin_calls_waiting",
     "audit_events_waiting",
     "changes_waiting",

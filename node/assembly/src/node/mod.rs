@@ -205,6 +205,12 @@ impl Node {
         (&self.context.attempts, self.coordinator.proposer.gate_depth())
     }
 
+    /// The number of transactions that wait because this coordinator has begun enough others.
+    #[doc(hidden)]
+    pub fn transaction_admission_depth(&self) -> crate::shared::depths::Depth {
+        self.coordinator.proposer.admission_depth()
+    }
+
     /// Finishes proposals and logged batches that their coordinators have left behind. To be called about every 100 ms, on a thread
     /// that may wait for the disk.
     pub fn tick_transactions(&self) {

@@ -94,6 +94,13 @@ impl Findings {
             && self.has_same_data()
     }
 
+    /// The size of the mutations of the proposal with the highest ballot.
+    #[doc(hidden)]
+    pub fn proposal_bytes(&self) -> usize {
+        let proposal = self.latest().and_then(|accepted| accepted.proposal.as_ref());
+        proposal.map_or(0, |proposal| proposal.mutations.iter().map(|mutation| mutation.0.len()).sum())
+    }
+
     /// Whether all replicas have answered with the same data.
     pub fn has_same_data(&self) -> bool {
         self.promises.windows(2).all(|pair| pair[0].1.data == pair[1].1.data)

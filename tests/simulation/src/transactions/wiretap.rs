@@ -90,6 +90,9 @@ pub struct Envelope {
     pub is_comparison: bool,
     /// The size of the encoded message.
     pub size_bytes: usize,
+    /// The simulated time, in microseconds.
+    #[doc(hidden)]
+    pub sent_us: u64,
 }
 
 /// What happens to a message, in addition to the network's faults.
@@ -187,7 +190,7 @@ impl World {
         };
         let is_comparison = matches!(message, PeerMessage::Sync(SyncMessage::Ask { ask: SyncAsk::Compare(_), .. }));
         let is_answer = matches!(message, PeerMessage::Answer { .. });
-        Some(Envelope { from, to, step, is_answer, is_comparison, size_bytes })
+        Some(Envelope { from, to, step, is_answer, is_comparison, size_bytes, sent_us: self.now() })
     }
 
     /// Loses and delays the messages of writes and serial reads, and kills nodes at them.

@@ -14,6 +14,7 @@ use starling_storage::model::{Mutation, Partition, ReadResult};
 
 use super::ballots::STAMP_STEP;
 use super::evaluation::{Basis, Decision};
+use super::purpose::Purpose;
 use super::riders::{Line, Verdict};
 use super::round::{Round, Setting};
 use super::shared_read::part_for;
@@ -25,6 +26,8 @@ use crate::coordinator::write::legs::{mutation_bytes_max, too_large};
 
 /// Once a proposal has so many bytes, further writes wait for the next round. Each later prepare is answered with the proposal.
 const PROPOSAL_BYTES_MAX: usize = 256 << 10;
+/// A read that was answered with a larger proposal has it replaced.
+const CARRIED_BYTES_MAX: usize = 64 << 10;
 
 /// The state of a round's evaluation.
 struct Sequence<'a> {
@@ -222,6 +225,7 @@ impl Proposer {
         let Sequence { findings, is_clean, mutations, is_write, .. } = sequence;
         if mutations.is_empty() && is_clean && !round.transaction.purpose.always_proposes() {
             self.release(&round, true, turn);
+            self.replace_large_proposal(&round.transaction, findings, turn);
             return self.end(round.transaction, Ok(own.0), turn);
         }
         let datacenter = round.transaction.datacenter.clone();
@@ -233,6 +237,22 @@ impl Proposer {
                 self.begin_again(round.transaction, turn);
             }
             Err(error) => self.end_round(round, is_clean, Err(error), turn),
+        }
+    }
+
+    /// Queues a round that replaces a large finished proposal by an empty one. The reader does not wait for that round, so it also
+    /// succeeds while the replicas cannot write.
+    fn replace_large_proposal(&self, reader: &Transaction, findings: &Findings, turn: &mut WorkBatch) {
+        if findings.proposal_bytes() <= CARRIED_BYTES_MAX || Flaw::LargeProposalStays.is_planted() {
+            return;
+        }
+        let (Transaction { table, token, key, datacenter, .. }, now_ms) = (reader, self.dispatcher.now_ms());
+        if !self.replaced_proposals.is_recent(*token, now_ms) {
+            self.replaced_proposals.note(*token, now_ms);
+            let deadline_ms = self.dispatcher.write_deadline_ms();
+            let mut replacing = Transaction::new(table.clone(), *token, key.clone(), Purpose::Finish, deadline_ms);
+            replacing.datacenter.clone_from(datacenter);
+            self.enqueue(replacing, turn);
         }
     }
 

@@ -251,5 +251,6 @@ impl Proposer {
             let timeout = transaction.timeout();
             self.fail(transaction, timeout, turn);
         }
+        self.admit_waiters(turn);
     }
 }

@@ -176,10 +176,13 @@ pub(crate) struct Proposer {
     epoch_log: Arc<EpochLog>,
     queues: Queues,
     gates: gate::Gates,
+    admission: attempt::Admission,
     recoveries: recovery::Recoveries,
     decision_keys: attempt::DecisionKeys,
     /// The partitions where this node has lately met a lock.
     met_locks: Contention,
+    /// The partitions whose large proposal this node has lately begun to replace.
+    replaced_proposals: Contention,
     migrations: migration::Migrations,
     companion_requests: CompanionRequests,
     /// The monotonic time until which short rounds ask all voters, because one of them was slow. In milliseconds.
@@ -195,9 +198,11 @@ impl Proposer {
             epoch_log,
             queues,
             gates,
+            admission: attempt::Admission::default(),
             recoveries,
             decision_keys: attempt::DecisionKeys::default(),
             met_locks: Contention::new(),
+            replaced_proposals: Contention::new(),
             migrations,
             companion_requests,
             asks_all_until_ms,

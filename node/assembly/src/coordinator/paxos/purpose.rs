@@ -35,7 +35,7 @@ pub(super) enum Purpose {
     Append(Box<PendingAppend>),
     /// A step of a transaction on transactional tables.
     Step(Box<Step>),
-    /// Finishing a proposal that was left behind.
+    /// Finishing a proposal that was left behind, or replacing a large one.
     Finish,
 }
 

@@ -151,8 +151,13 @@ fn write_attempts(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     )?;
     page.counter(
         "transactions_refused_early",
-        "Transactions that were refused because too many others waited for their partition.",
+        "Transactions that were refused because they could not have finished in time.",
         metrics.refused_early.load(Ordering::Relaxed),
+    )?;
+    page.bounded(
+        "transactions_queued",
+        "Transactions that wait because this coordinator is overloaded.",
+        node.transaction_admission_depth(),
     )?;
     page.bounded(
         "transaction_waiters",

@@ -34,6 +34,7 @@ pub(super) fn queues(Reports { node, world, native, .. }: &Reports) -> Vec<Repor
         ("disk_read_queue", Depth::new(disk.waiting, DISK_WAITING_MAX), Some(disk.done), Some(disk.refused)),
         ("disk_read_threads_busy", Depth::new(disk.running, disk.threads), None, None),
         ("paxos_requests", depths.transactions, None, None),
+        ("transactions_queued", node.transaction_admission_depth(), None, None),
         ("transaction_waiters", node.attempt_metrics().1, None, None),
         ("partition_lock_requests", depths.partition_requests, None, None),
         ("changes_waiting", depths.changes, None, None),

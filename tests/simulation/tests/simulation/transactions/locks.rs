@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use starling_catalog::schema::Companion;
 use starling_cql_lite::protocol::error::{CqlError, WriteType};
-use starling_ring::ConsistencyLevel::Serial;
+use starling_ring::ConsistencyLevel::{All, Serial};
 use starling_ring::Token;
 use starling_simulation::transactions::{Envelope, Layout, Reply, Script, Step, Treatment};
 use starling_storage::model::{ReadCommand, ReadTarget};
@@ -274,6 +274,46 @@ fn a_reused_decision_key_does_not_move_to_a_dead_node() {
     run(&mut script, 0, &write(on_live_node));
 }
 
+#[test]
+fn a_commit_that_misses_its_level_reports_the_replicas_that_have_it() {
+    for note_bytes in [0, 20_000] {
+        let (mut script, Cast { c, x, y, .. }) = bank(|layout| layout, "");
+        script.intercept(dropping(move |message| {
+            message.to == c && (message.step.is_of_transaction() || message.step == Step::Hint)
+        }));
+        let first = script.begin(x, cql(&transfer_with(note_bytes)).at(All).with_id(1));
+        let reply = script.reply(first);
+        let retry = script.retry(y, first);
+        for reply in [reply, script.reply(retry)] {
+            let Reply::Error(CqlError::WriteTimeout { received, block_for, write_type, .. }) = reply else {
+                panic!("{reply:?}")
+            };
+            assert_eq!((received, block_for, write_type), (2, 3, WriteType::Simple));
+        }
+    }
+}
+
+/// Reads of a small row follow a large write to another row of its partition.
+fn reads_do_not_carry_a_large_write() -> bool {
+    let (mut script, cast) = cluster(|layout| layout);
+    let create =
+        "CREATE TABLE sim.a (k int, c int, n bigint, note text, PRIMARY KEY (k, c)) WITH transactional_mode = 'full'";
+    run(&mut script, 0, create);
+    run(&mut script, 0, "INSERT INTO sim.a (k, c, n) VALUES (0, 0, 7)");
+    run(&mut script, 0, &format!("INSERT INTO sim.a (k, c, note) VALUES (0, 1, '{}')", "x".repeat(500_000)));
+    let read = |script: &mut Script| only(run(script, cast.x, "SELECT n FROM sim.a WHERE k = 0 AND c = 0"), "n");
+    script.run_for(100);
+    assert_eq!(read(&mut script), Some(7));
+    script.run_for(100);
+    let answered_bytes = Rc::new(Cell::new(0));
+    let counted = answered_bytes.clone();
+    script.intercept(move |message| {
+        counted.set(counted.get() + if message.step.is_of_paxos() { message.size_bytes } else { 0 });
+        Treatment::Deliver
+    });
+    (0..10).all(|_| read(&mut script) == Some(7)) && answered_bytes.get() < 50_000
+}
+
 /// Request ids count for ten minutes.
 fn request_ids_do_not_pile_up_in_an_outage() -> bool {
     let mut script = Script::new(Layout { purges: true, ..Layout::of(3) });
@@ -316,6 +356,7 @@ fn a_needed_decision_is_not_replaced() -> bool {
 with_planted_bugs! {
     an_outage_does_not_fill_the_disks_with_decisions: decisions_do_not_pile_up_in_an_outage, DecisionKeysAreNew;
     an_outage_does_not_fill_the_disks_with_request_ids: request_ids_do_not_pile_up_in_an_outage, RequestIdsWaitForWatermark;
+    a_large_proposal_is_replaced_after_a_read: reads_do_not_carry_a_large_write, LargeProposalStays;
     a_key_is_reused_only_after_its_writes: a_needed_decision_is_not_replaced, DecisionKeyReusedEarly;
     a_decision_outlasts_its_locks: is_whole_after_a_long_outage, DecisionOutlivedByLock;
     a_waiter_does_not_block_the_unlock: is_finished_by_the_first_waiter, WaiterKeepsQueue;

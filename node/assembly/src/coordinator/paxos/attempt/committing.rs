@@ -2,7 +2,7 @@
 //!
 //! The decision collects its promises during the check, and the applying rounds collect theirs during the decision.
 
-use starling_cql_lite::protocol::error::{CqlError, WriteType};
+use starling_cql_lite::protocol::error::CqlError;
 use starling_message::Payload;
 use starling_message::attempt::{Commit, Decided, LaterLock, Part};
 use starling_ordering::time::Stamp;
@@ -10,6 +10,7 @@ use starling_query::plan::transaction::{Effects, Participant};
 use starling_ring::ConsistencyLevel;
 use starling_storage::model::{Mutation, TableRef};
 
+use super::admission::with_room;
 use super::checking::Obstacle;
 use super::result::stored_result;
 use super::state::{Attempt, ClaimState};
@@ -202,7 +203,7 @@ impl Proposer {
 
     fn on_decided(
         &self,
-        attempt: Box<Attempt>,
+        mut attempt: Box<Attempt>,
         (effects, applications): (Effects, Vec<Application>),
         is_committed: Result<bool, CqlError>,
         turn: &mut WorkBatch,
@@ -229,6 +230,7 @@ impl Proposer {
             }
             self.leave_gate(&attempt.place(at), turn);
         }
+        self.leave_window(&mut attempt.request, turn);
         let error = if attempt.request.bound.is_read_only() { attempt.request.timeout() } else { error };
         self.answer(attempt.request, Err(error));
     }
@@ -250,16 +252,21 @@ impl Proposer {
             attempt.claims[*at] = None;
             self.leave_gate(&attempt.place(*at), turn);
         }
+        // Above a quorum, one silent replica would make all applications slow.
+        let mut room = if attempt.covers_level {
+            attempt.request.room.as_mut().map(|room| room.split(applications.len()))
+        } else {
+            None
+        };
         self.give_up_claims(&mut attempt, turn);
         let written = Vec::from_iter(applications.iter().map(|one| one.at));
         let (Attempt { request, lock, key_group, .. }, deadline_ms) = (*attempt, self.dispatcher.write_deadline_ms());
         let done = move |this: &Proposer, results: Results, turn: &mut WorkBatch| {
             let mut result = Ok((effects.is_applied, effects.cells));
-            for (at, _) in results.into_iter().filter(|(_, ended)| ended.is_err()) {
+            for (at, error) in results.into_iter().filter_map(|(at, ended)| Some((at, ended.err()?))) {
                 let Some(claim) = claims[at].filter(|claim| !this.is_gone(claim.table)) else { continue };
                 this.recover_later(&request.bound.participants()[at], claim.table, &lock, turn);
-                // As for a conditional write, the type SIMPLE says that the transaction is committed.
-                result = Err(CqlError::write_timeout(request.level, 0, 1, WriteType::Simple));
+                result = Err(this.missed_level(&request, Some(error)));
             }
             if let Some(group) = key_group {
                 this.free_key_when_applied((&request, lock, group), &written, turn);
@@ -267,11 +274,15 @@ impl Proposer {
             this.answer(request, result);
         };
         let (awaited, others): (Vec<_>, Vec<_>) = applications.into_iter().partition(|one| one.is_awaited);
-        others.into_iter().for_each(|one| one.step.go_on(self, Box::new(|_, _, _| {}), deadline_ms, turn));
+        others
+            .into_iter()
+            .for_each(|one| one.step.go_on(self, with_room(&mut room, Box::new(|_, _, _| {})), deadline_ms, turn));
         if awaited.is_empty() {
             return done(self, Vec::new(), turn);
         }
         let after = join(awaited.len(), done);
-        awaited.into_iter().for_each(|one| one.step.go_on(self, after(one.at), deadline_ms, turn));
+        awaited
+            .into_iter()
+            .for_each(|one| one.step.go_on(self, with_room(&mut room, after(one.at)), deadline_ms, turn));
     }
 }

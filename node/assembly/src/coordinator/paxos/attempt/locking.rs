@@ -41,7 +41,7 @@ impl Proposer {
         self.take_gates(Box::new(attempt), turn);
     }
 
-    /// Takes the gates that an attempt lacks, in order, and then its locks.
+    /// Takes the gates that an attempt lacks, in order, then its [room](super::admission), and then its locks.
     fn take_gates(&self, mut attempt: Box<Attempt>, turn: &mut WorkBatch) {
         for at in 0..attempt.claims.len() {
             if !attempt.needs_lock(at) || attempt.claims[at].is_some() {
@@ -69,7 +69,14 @@ impl Proposer {
             }
             return self.admit(waiting, turn);
         }
-        self.lock_next(attempt, turn);
+        let partitions = if attempt.conflicts == 0 { attempt.claims.len() } else { 0 };
+        self.when_admitted((partitions, attempt.request.deadline_ms), turn, |this, room, turn| match room {
+            Ok(room) => {
+                attempt.request.room = room;
+                this.lock_next(attempt, turn);
+            }
+            Err(error) => this.abort(attempt, error, turn),
+        });
     }
 
     /// Locks the next batch of participants. The first batch of a transaction also reads the participants that need no lock.
@@ -137,6 +144,9 @@ impl Proposer {
                     failure = failure.or(self.take_read(&mut attempt, at, seen).err());
                 }
             }
+        }
+        if attempt.blocked_at.is_some() {
+            self.leave_window(&mut attempt.request, turn);
         }
         match failure {
             None => self.lock_next(attempt, turn),

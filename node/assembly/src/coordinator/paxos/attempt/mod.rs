@@ -2,8 +2,9 @@
 //!
 //! A transaction on one partition is one round. Any other transaction that writes takes locks, as does a [`read_only`] transaction
 //! whose partitions keep changing. Its [`state`] passes through [`locking`], [`checking`] and [`committing`], and
-//! [`deciding`] spares it one lock. All end in [`result`].
+//! [`deciding`] spares it one lock. Both kinds begin after their [`admission`]. All end in [`result`].
 
+mod admission;
 mod checking;
 mod committing;
 mod deciding;
@@ -32,6 +33,7 @@ use crate::shared::client::Parameters;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::metrics::Locality;
 use crate::shared::workloads::work::READ_BYTE_NS;
+pub(super) use admission::Admission;
 pub(super) use decision_keys::DecisionKeys;
 
 /// A client's transaction, across its attempts.
@@ -45,6 +47,8 @@ pub(super) struct Request {
     now_s: Option<i64>,
     /// Monotonic time at which it times out, in milliseconds.
     deadline_ms: u64,
+    /// Set during its first attempt.
+    room: Option<admission::Room>,
 }
 
 impl Request {
@@ -167,7 +171,8 @@ impl Proposer {
         let deadline_ms = call.began_us / 1_000 + call.write_timeout_ms(&self.context);
         let request_id = parameters.request_id.filter(|_| !is_read_only);
         request_id.into_iter().for_each(|id| bound.make_home_for(id));
-        let request = Request { call, bound: bound.into(), level, request_id, now_s: parameters.now_s, deadline_ms };
+        let request =
+            Request { call, bound: bound.into(), level, request_id, now_s: parameters.now_s, deadline_ms, room: None };
         match (is_read_only, request.bound.is_single_round()) {
             (true, _) => self.read_twice(request, 0, turn),
             (false, true) => self.run_whole(request, turn),

@@ -31,10 +31,15 @@ impl Proposer {
         let (reading, count) =
             (Reading::new(&request.bound, self.read_time_s(&request)), request.bound.participants().len());
         let is_checked = count <= 1 || Flaw::ReadOnlyReadsOnce.is_planted();
-        self.next_pass(
-            Box::new(Attempt { request, reading, versions: Versions::new(count), is_checked, conflicts }),
-            turn,
-        );
+        let limits = (if conflicts == 0 { count } else { 0 }, request.deadline_ms);
+        let mut attempt = Box::new(Attempt { request, reading, versions: Versions::new(count), is_checked, conflicts });
+        self.when_admitted(limits, turn, |this, room, turn| match room {
+            Ok(room) => {
+                attempt.request.room = room;
+                this.next_pass(attempt, turn);
+            }
+            Err(error) => this.answer(attempt.request, Err(error)),
+        });
     }
 
     /// Tries once without locks, and then takes them.
@@ -54,6 +59,7 @@ impl Proposer {
                 return self.read_again(*attempt, turn);
             }
             if std::mem::replace(&mut attempt.is_checked, true) {
+                self.leave_window(&mut attempt.request, turn);
                 let Attempt { request, reading, .. } = *attempt;
                 request.charge(&reading);
                 // After a long pause of this process, the Paxos state of a write may be purged.
@@ -87,6 +93,7 @@ impl Proposer {
                 seen.data.map_or(Ok(()), |data| attempt.reading.feed(at, data))
             });
             if let Err(error) = fed {
+                self.leave_window(&mut attempt.request, turn);
                 return self.answer(attempt.request, Err(error));
             }
         }
@@ -96,7 +103,8 @@ impl Proposer {
         self.next_pass(attempt, turn);
     }
 
-    fn read_again(&self, Attempt { request, reading, conflicts, .. }: Attempt, turn: &mut WorkBatch) {
+    fn read_again(&self, Attempt { mut request, reading, conflicts, .. }: Attempt, turn: &mut WorkBatch) {
+        self.leave_window(&mut request, turn);
         request.charge(&reading);
         self.context.attempts.restarts.fetch_add(1, Ordering::Relaxed);
         self.read_twice(request, conflicts + 1, turn);

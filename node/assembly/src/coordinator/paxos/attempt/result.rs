@@ -11,6 +11,7 @@ use starling_message::attempt::StoredResult;
 use starling_message::{Ballot, Payload};
 use starling_query::plan::transaction::{BoundTransaction, Effects, Participant};
 use starling_query::plan::{Page, TableMutation};
+use starling_ring::ConsistencyLevel;
 use starling_storage::model::Mutation;
 
 use super::Request;
@@ -18,7 +19,7 @@ use crate::coordinator::dispatcher::step::Replication;
 use crate::coordinator::dispatcher::turn::WorkBatch;
 use crate::coordinator::paxos::Proposer;
 use crate::coordinator::paxos::evaluation::KEPT_MUTATION_BYTES_MAX;
-use crate::coordinator::write::legs::limited_write_leg;
+use crate::coordinator::write::legs::{limited_write_leg, requirements};
 use crate::coordinator::write::preparation::{Exemption, Ready};
 use crate::shared::client::{ClientResponse, ColumnMetadata, RowsMetadata};
 use crate::shared::context::Context;
@@ -52,7 +53,8 @@ pub(in crate::coordinator::paxos) fn stored_result<'a>(
 }
 
 impl Proposer {
-    pub(super) fn answer(&self, Request { mut call, bound, .. }: Request, result: Result<Answer, CqlError>) {
+    pub(super) fn answer(&self, Request { mut call, bound, room, .. }: Request, result: Result<Answer, CqlError>) {
+        debug_assert!(room.is_none(), "a transaction leaves the window before its answer");
         let attempts = &self.context.attempts;
         let counter = match &result {
             Ok(_) if bound.is_read_only() => &attempts.read_only,
@@ -97,8 +99,7 @@ impl Proposer {
         let Some((encoded, cluster)) = mutations.pop().zip(self.context.cluster_state()) else {
             return self.answer(request, Ok(answer));
         };
-        let missed_level = CqlError::write_timeout(request.level, 0, 1, WriteType::Simple);
-        let Ok(mutation) = Mutation::decode(&encoded.0) else { return self.answer(request, Err(missed_level)) };
+        let Ok(mutation) = Mutation::decode(&encoded.0) else { return self.answer_missed_level(request, None) };
         let issued_s = self.context.clock.stamp_time.issued_s(mutation.issue_stamp);
         let is_needed = |table: &&Arc<Table>| {
             table.table == mutation.table && issued_s >= self.context.watermark.of_table_s(table.table.id)
@@ -109,13 +110,33 @@ impl Proposer {
         let Ok(leg) =
             limited_write_leg(&self.context, &cluster, TableMutation { table, mutation }, request.level, usize::MAX)
         else {
-            return self.answer(request, Err(missed_level));
+            return self.answer_missed_level(request, None);
         };
         let (leg, trace) = (Ready::exempt(&cluster, leg, Exemption::DecidedProposal), request.call.trace);
         let replication = Replication { leg, kind: WriteType::Simple, applied_by: Vec::new(), request: None, trace };
         self.dispatcher.replicate(&cluster, replication, turn, move |this, written, turn| match written {
             Ok(()) => this.proposer.write_kept(request, answer, mutations, turn),
-            Err(_) => this.proposer.answer(request, Err(missed_level)),
+            Err(error) => this.proposer.answer_missed_level(request, Some(error)),
         });
+    }
+
+    fn answer_missed_level(&self, request: Request, cause: Option<CqlError>) {
+        let error = self.missed_level(&request, cause);
+        self.answer(request, Err(error));
+    }
+
+    /// The error of a committed transaction whose writes may lack the client's consistency level. As for a conditional write, the type
+    /// SIMPLE says that it is committed. Unless the cause has counted the replicas, the error has the quorum that has stored the commit.
+    pub(super) fn missed_level(&self, request: &Request, cause: Option<CqlError>) -> CqlError {
+        if let Some(timeout @ CqlError::WriteTimeout { write_type: WriteType::Simple, .. }) = cause {
+            return timeout;
+        }
+        let required = |level| {
+            let cluster = self.context.cluster_state()?;
+            let keyspace = cluster.schema().keyspaces.get(&request.bound.participants().first()?.table.keyspace)?;
+            Some(requirements(&cluster, keyspace, None, level).ok()?.0.required())
+        };
+        let [block_for, quorum] = [request.level, ConsistencyLevel::Quorum].map(|level| required(level).unwrap_or(1));
+        CqlError::write_timeout(request.level, quorum.min(block_for.saturating_sub(1)), block_for, WriteType::Simple)
     }
 }

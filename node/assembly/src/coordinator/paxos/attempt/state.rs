@@ -11,6 +11,7 @@ use starling_query::plan::transaction::{Participant, Reading};
 use starling_ring::ConsistencyLevel;
 use starling_storage::model::{Mutation, TableRef};
 
+use super::admission::with_room;
 use super::decision_keys::KeyGroup;
 use super::{Request, Versions};
 use crate::coordinator::dispatcher::turn::WorkBatch;
@@ -132,13 +133,14 @@ impl Proposer {
             None | Some(ClaimState::Unlocked) => {}
             Some(ClaimState::Deciding) => attempt.open.take().into_iter().for_each(|open| open.cancel(self, turn)),
             Some(ClaimState::Unknown | ClaimState::Locked) => {
-                self.enqueue(self.unlocking(attempt, at, (0, Vec::new()), Box::new(|_, _, _| {})), turn);
+                let then = with_room(&mut attempt.request.room, Box::new(|_, _, _| {}));
+                self.enqueue(self.unlocking(attempt, at, (0, Vec::new()), then), turn);
             }
         }
         attempt.set_claim(at, ClaimState::Unlocked);
     }
 
-    /// Gives up all locks and gates that an attempt still has. A gate opens at once, because the next request queues behind the unlock.
+    /// Gives up the room, the locks and the gates that an attempt still has. A gate opens at once, because the next request queues behind the unlock.
     pub(super) fn give_up_claims(&self, attempt: &mut Attempt, turn: &mut WorkBatch) {
         for at in 0..attempt.claims.len() {
             self.unlock(attempt, at, turn);
@@ -146,6 +148,7 @@ impl Proposer {
                 self.leave_gate(&attempt.place(at), turn);
             }
         }
+        self.leave_window(&mut attempt.request, turn);
     }
 
     /// Unlocks an attempt that has never proposed to commit, or whose abort is decided.

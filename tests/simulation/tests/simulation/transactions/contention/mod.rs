@@ -2,6 +2,7 @@
 
 mod checked_reads;
 mod goals;
+mod overload;
 mod progress;
 mod shared_rounds;
 
