@@ -54,14 +54,16 @@ MISTAKES = [
 
 
 def has_unnoticed_conflict(first: str, second: str) -> bool:
-    """Whether two writes may set one column of a row in a way that Cassandra does not refuse."""
+    """Whether two writes may set one column of a row in a way that only one of the servers refuses."""
 
     def cells(write: str) -> set[tuple[str, str, str]]:
         (table,) = re.findall(r"(?:INTO|UPDATE|FROM) (\w)", write)
         (key,) = re.findall(r"(?:k = |VALUES \()(\d)", write)
         return {(table, key, name) for name in re.findall(r"(?<![.'\w])[a-z]+", write) if name in COLUMNS[table]}
 
-    return bool(cells(first) & cells(second) and re.search(r"[+-]=|r\d\.", first + second))
+    # Starling accepts writes to different keys of a map, and to different fields.
+    names_elements = all(re.search(r" (m\[|u\.)", write) for write in (first, second))
+    return bool(cells(first) & cells(second) and (names_elements or re.search(r"[+-]=|r\d\.", first + second)))
 
 
 class Generator:
