@@ -30,10 +30,7 @@ pub(super) fn peers(cluster: &ClusterState, placement: &Placement) -> BTreeSet<H
 
 /// The last log entry that changed the replicas of any range that this node shares with `peer`.
 pub(super) fn shared_since(cluster: &ClusterState, ranges: &Ranges, peer: HostId) -> LogPosition {
-    let Some(peer) = cluster.topology().index_of(peer) else { return LogPosition::ZERO };
-    let is_shared = |replicas: &[u16]| replicas.contains(&cluster.local_index) && replicas.contains(&peer);
-    let shared = ranges.written().scan_ranges().into_iter().filter(|(.., replicas)| is_shared(replicas));
-    shared.map(|(start, end, _)| ranges.history.changed_within(start, end)).max().unwrap_or_default()
+    cluster.topology().index_of(peer).map_or(LogPosition::ZERO, |peer| ranges.shared_since(cluster.local_index, peer))
 }
 
 /// The ranges that both this node and the member with index `peer` are replicas of. This node's own index gives all

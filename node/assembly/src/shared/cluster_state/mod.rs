@@ -55,6 +55,8 @@ pub(crate) struct Ranges {
     movements: Vec<RangeMovement>,
     /// The indexes of the members that are replicas of some range, once somebody has asked.
     holders: OnceLock<BTreeSet<u16>>,
+    /// [`Ranges::shared_since`] of each peer, likewise.
+    shared_since: OnceLock<BTreeMap<u16, LogPosition>>,
 }
 
 impl Ranges {
@@ -71,6 +73,23 @@ impl Ranges {
     /// The indexes of the members that are replicas of some range, or are becoming replicas.
     pub fn holders(&self) -> &BTreeSet<u16> {
         self.holders.get_or_init(|| self.written().ranges().flat_map(|(.., replicas)| replicas).copied().collect())
+    }
+
+    /// The last log entry that changed the replicas of any range that this node shares with a peer. `local` is this node's index.
+    pub fn shared_since(&self, local: u16, peer: u16) -> LogPosition {
+        let by_peer = self.shared_since.get_or_init(|| {
+            let (mut by_peer, mut ranges) = (BTreeMap::new(), self.written().scan_ranges());
+            ranges.retain(|(.., replicas)| replicas.contains(&local));
+            for (start, end, replicas) in ranges {
+                let changed = self.history.changed_within(start, end);
+                for replica in replicas {
+                    let last = by_peer.entry(*replica).or_insert(changed);
+                    *last = changed.max(*last);
+                }
+            }
+            by_peer
+        });
+        by_peer.get(&peer).copied().unwrap_or_default()
     }
 
     /// Whether the replicas of some range are being changed.
@@ -124,6 +143,7 @@ impl Layout {
             history: metadata.ownership.get(&keyspace.name).cloned().unwrap_or_default(),
             movements: metadata.movements.get(&keyspace.name).cloned().unwrap_or_default(),
             holders: OnceLock::new(),
+            shared_since: OnceLock::new(),
         };
         let ranges: BTreeMap<String, Arc<Ranges>> =
             schema.keyspaces.values().map(|k| (k.name.clone(), Arc::new(ranges_of(k)))).collect();

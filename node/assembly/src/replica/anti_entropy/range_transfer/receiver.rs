@@ -309,7 +309,15 @@ impl RangeReceiver {
         &'a self,
         ranges: &'a BTreeSet<TransferredRange>,
     ) -> impl Iterator<Item = (&'a TransferredRange, &'a RangeTransfer)> {
-        ranges.iter().map(|range| (range, self.transfers.get(range).expect("`replan` rebuilds the queue")))
+        // Most queued ranges follow each other among the transfers too, which saves their lookups.
+        let mut following = self.transfers.range(..);
+        ranges.iter().map(move |range| {
+            let found = following.next().filter(|(next, _)| *next == range).or_else(|| {
+                following = self.transfers.range(range..);
+                following.next().filter(|(next, _)| *next == range)
+            });
+            found.expect("`replan` rebuilds the queue")
+        })
     }
 
     /// The ranges whose next block can be requested. Changes go before full copies, because the source has to track them until then.
