@@ -24,7 +24,7 @@ const DAMAGED_BLOCKS: &str = "storage/src/engine/rocks/damaged_blocks.rs";
 const BLOB_FORMAT: &str = "db/blob/blob_log_format.h";
 const BLOCK_READER: &str = "table/block_based/reader_common.cc";
 
-const ASSUMPTIONS: [Assumption; 13] = [
+const ASSUMPTIONS: [Assumption; 14] = [
     Assumption { file: "include/rocksdb/version.h", text: "MAJOR 11 #define ROCKSDB_MINOR 8 #", user: NEW_VERSION },
     Assumption { file: BLOB_FORMAT, text: "BlobLogHeader { static constexpr size_t kSize = 30;", user: BLOB_FILES },
     Assumption { file: BLOB_FORMAT, text: "BlobLogFooter { static constexpr size_t kSize = 32;", user: BLOB_FILES },
@@ -69,6 +69,11 @@ const ASSUMPTIONS: [Assumption; 13] = [
         file: "util/crc32c.cc",
         text: "uint32_t Extend(uint32_t crc, const char* buf, size_t size) {",
         user: ".cargo/rocksdb/crc32c.cc",
+    },
+    Assumption {
+        file: "util/compression.h",
+        text: "#if defined(ZSTD_STATIC_LINKING_ONLY) #define ROCKSDB_ZSTD_DDICT",
+        user: ".cargo/rocksdb/compile",
     },
 ];
 
