@@ -8,6 +8,9 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
     machines.iter().enumerate().find_map(|(number, machine)| {
         let node = &machine.life.as_ref()?.node;
         let (operations, parked) = (node.operations(), node.depths().parked.now);
+        if operations as u64 > node.depths().timers {
+            return Some(format!("node {number} has an operation without a timer"));
+        }
         let is_busy = operations > OPERATIONS_MAX || parked > 0;
         is_busy
             .then(|| format!("node {number} has {operations} operations under way and {parked} that wait for the log"))

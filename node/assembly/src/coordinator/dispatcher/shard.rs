@@ -365,12 +365,9 @@ impl Shard {
                 }
             };
             self.tag(id, &mut sends);
-            match over {
-                Some(over) => ended.push(over),
-                None => {
-                    self.set_timer(id, now_ms + 1);
-                }
-            }
+            ended.extend(over);
+            // A write that has ended for its client may still be settling.
+            self.set_timer(id, now_ms + 1);
             if !sends.is_empty() {
                 orders.push((OperationId(id), sends));
             }

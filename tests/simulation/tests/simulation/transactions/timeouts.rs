@@ -1,8 +1,8 @@
 //! Timeouts that an operator changes for the whole cluster.
 
-use starling_simulation::transactions::{Layout, Script, Treatment};
+use starling_simulation::transactions::{Layout, Script, Step, Treatment};
 
-use super::cql;
+use super::{cql, dropping};
 
 #[test]
 fn requests_follow_the_timeouts_of_the_cluster() {
@@ -64,4 +64,15 @@ fn a_short_timeout_of_a_level_causes_no_hints() {
         script.run_for(10);
         assert!(script.node(1).unwrap().handoff.pending().is_empty());
     }
+}
+
+#[test]
+fn a_write_that_a_level_has_timed_out_still_gets_its_hints() {
+    let mut script = Script::new(Layout { has_hints: true, ..Layout::of(3) });
+    assert!(script.ask(0, cql("CREATE TABLE sim.a (k int PRIMARY KEY)")).is_success());
+    script.limit_role("timeout = 20ms");
+    script.intercept(dropping(|message| matches!(message.step, Step::Write | Step::Hint)));
+    assert!(!script.ask(1, cql("INSERT INTO sim.a (k) VALUES (1)")).is_success());
+    script.run_for(3_000);
+    assert_eq!(script.node(1).unwrap().handoff.pending().len(), 2);
 }
