@@ -168,6 +168,10 @@ impl QueueLength {
         Ok(())
     }
 
+    pub(crate) fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Takes note that so many entries have left.
     pub fn leave(&self, count: usize) {
         self.0.fetch_sub(count, Ordering::Relaxed);

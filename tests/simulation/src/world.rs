@@ -301,19 +301,22 @@ impl World {
         } else if self.phase == Phase::Faults && at_us >= self.end_us {
             self.begin_healing();
         } else if at_us >= self.end_us.saturating_add(HEALING_US + self.purge_wait_us()) {
-            let kept = || crate::oracle::hints::undelivered(&self.machines, &self.by_host);
-            let problem = self
-                .health_problem()
-                .or_else(kept)
-                .or_else(|| self.movement_problem())
+            let unchecked = self.unchecked_workload().filter(|_| self.phase == Phase::Final);
+            let problems = [
+                unchecked.map(|workload| format!("the final checks of {workload:?} have not ended")),
+                self.health_problem(),
+                crate::oracle::hints::undelivered(&self.machines, &self.by_host),
+                self.movement_problem(),
                 // Change streams rest while the replicas converge, so their outboxes are not the cause.
-                .or_else(|| self.convergence_problem().filter(|_| self.phase == Phase::Convergence))
-                .or_else(|| self.unfinished_workload())
-                .or_else(|| self.unpurged_companion())
-                .or_else(|| self.convergence_problem().filter(|_| self.phase != Phase::Final))
-                .or_else(|| self.unbuilt_index())
-                .or_else(|| self.unready_node())
-                .unwrap_or_else(|| format!("the final reads of {:?} are not answered", self.unchecked_workload()));
+                self.convergence_problem().filter(|_| self.phase == Phase::Convergence),
+                self.unfinished_workload(),
+                self.unpurged_companion(),
+                self.convergence_problem().filter(|_| !matches!(self.phase, Phase::Final | Phase::Convergence)),
+                self.unbuilt_index(),
+                self.unready_node(),
+            ];
+            let problem = problems.into_iter().flatten().reduce(|all, next| format!("{all}; {next}"));
+            let problem = problem.unwrap_or_else(|| "the final reads are not answered".into());
             self.violation(format!("after all faults had ended, it did not come good: {problem}"));
         }
     }

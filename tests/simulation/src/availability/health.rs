@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use starling_planted::{Limit, limit};
+
 use crate::machine::Machine;
 use crate::world::{Event, Phase, World};
 
 /// The time that the manual gives the cluster to notice the beginning or the end of a fault.
 pub(super) const DETECTION_US: u64 = 10_000_000;
 const SAMPLE_INTERVAL_US: u64 = 100_000;
+/// A simulated disk takes about a quarter of a second for so many batches.
+const QUEUED_BATCHES_MAX: usize = 400;
 
 /// The faults of a run so far.
 #[derive(Default)]
@@ -76,6 +80,12 @@ fn has_wrong_clock(machine: &Machine) -> bool {
     machine.clock.ahead_us.load(Ordering::Relaxed).unsigned_abs() > machine.max_clock_skew_us() / 2
 }
 
+/// Whether a burst of writes has overloaded a committer whose batches the seed has made small. The manual promises nothing under overload.
+fn is_overloaded(machine: &Machine) -> bool {
+    let queued = machine.life.as_ref().map_or(0, |life| life.platform.commits.get());
+    queued / limit(Limit::CommitBatch, usize::MAX) > QUEUED_BATCHES_MAX
+}
+
 impl World {
     /// Samples the faults at intervals.
     pub(crate) fn watch_health(&mut self) {
@@ -101,6 +111,7 @@ impl World {
                 || machine.paused_until_us > now_us
                 || machine.is_disk_faulty()
                 || machine.disk_delay_us > 0
+                || is_overloaded(machine)
                 || machine.was_damaged
                 || self.network.is_poor(node)
                 || metadata.as_ref().is_none_or(|metadata| metadata.member(machine.host_id).is_none());
