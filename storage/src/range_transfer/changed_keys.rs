@@ -1,5 +1,5 @@
 //! Changed keys: what is written to a token range while it is copied, so that the new replica can get it afterwards without
-//! a second copy or a comparison.
+//! a second copy or a comparison. The source keeps the keys and their [sums](super::write_sums), and the new replica only the sums.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -13,6 +13,7 @@ use starling_planted::{Bug, Limit, is_planted, limit};
 use starling_ring::Token;
 
 use super::stream::{RangeTransfers, STREAMED};
+use super::write_sums::WriteSums;
 use crate::engine::{Batch, Durability, Engine, EngineError, Snapshot, Space};
 
 /// Memory for changed keys, in bytes. Further keys are *spilled*: they are stored together with their writes.
@@ -22,6 +23,8 @@ const BYTES_MAX: usize = 64 << 20;
 const SPILLED: &[u8] = b"sync/changed/";
 /// What a key takes besides its own bytes, about.
 const KEY_BYTES: usize = 64;
+/// Maximum number of ranges with sums, which take 16 KiB each. All changed keys of further ranges are compared.
+const SUMMED_RANGES_MAX: usize = 2_048;
 
 /// The keys that were written to some ranges since they are tracked.
 #[derive(Debug, Default)]
@@ -31,6 +34,7 @@ pub(crate) struct ChangedKeys {
     /// Whether there are any: each write looks at it.
     is_tracking: AtomicBool,
     size_bytes: AtomicUsize,
+    summed_ranges: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -42,24 +46,48 @@ struct ChangedRange {
     /// Whether no more are noted.
     is_closed: AtomicBool,
     has_spilled: AtomicBool,
+    sums: Mutex<Summed>,
+}
+
+#[derive(Debug)]
+enum Summed {
+    Nothing,
+    Writes(WriteSums),
+    Unknown,
 }
 
 impl ChangedRange {
+    fn new(start: Token, keys: Option<BTreeSet<(Space, Bytes)>>) -> Self {
+        let (keys, sums) = (Mutex::new(keys), Mutex::new(Summed::Nothing));
+        ChangedRange { start, keys, is_closed: false.into(), has_spilled: false.into(), sums }
+    }
+
     fn contains(&self, token: Token) -> bool {
         self.start < token || self.start == Token::MIN
     }
 }
 
 impl ChangedKeys {
-    /// Notes a key that is about to be written with this batch.
-    pub fn note(&self, table: TableRef, token: Token, space: Space, key: &Bytes, batch: &mut Batch) {
-        if !self.is_tracking.load(Ordering::Relaxed) || is_planted(Bug::ForgetChangedKeys) {
-            return;
+    /// Notes a fragment that is about to be written with this batch.
+    #[inline]
+    pub fn note(&self, place: (TableRef, Token), space: Space, entry: (&Bytes, &[u8]), batch: &mut Batch) {
+        if self.is_tracking.load(Ordering::Relaxed) && !is_planted(Bug::ForgetChangedKeys) {
+            self.note_if_tracked(place, space, entry, batch);
         }
+    }
+
+    fn note_if_tracked(
+        &self,
+        (table, token): (TableRef, Token),
+        space: Space,
+        (key, fragment): (&Bytes, &[u8]),
+        batch: &mut Batch,
+    ) {
         let ranges = self.ranges.read();
         let found =
             ranges.range((table, token)..).next().filter(|((of, _), range)| *of == table && range.contains(token));
         let Some((_, range)) = found.filter(|(_, range)| !range.is_closed.load(Ordering::Relaxed)) else { return };
+        self.add_to_sums(range, key, fragment);
         let mut noted = range.keys.lock();
         let Some(keys) = noted.as_mut() else { return };
         if self.size_bytes.load(Ordering::Relaxed) >= limit(Limit::RepairBytes, BYTES_MAX) {
@@ -68,6 +96,45 @@ impl ChangedKeys {
         } else if keys.insert((space, key.clone())) {
             self.size_bytes.fetch_add(key.len() + KEY_BYTES, Ordering::Relaxed);
         }
+    }
+
+    fn add_to_sums(&self, range: &ChangedRange, key: &[u8], fragment: &[u8]) {
+        let mut summed = range.sums.lock();
+        if let Summed::Nothing = *summed {
+            let one_more = |count| (count < limit(Limit::RepairDigests, SUMMED_RANGES_MAX)).then_some(count + 1);
+            let has_room = self.summed_ranges.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok();
+            *summed = if has_room { Summed::Writes(WriteSums::default()) } else { Summed::Unknown };
+        }
+        if let Summed::Writes(sums) = &mut *summed {
+            sums.add(key, fragment);
+        }
+    }
+
+    /// The sums of the tracked range that covers these tokens. `None` if they are unknown, or nothing was written.
+    pub fn sums(&self, table: TableRef, (start, end): (Token, Token)) -> Option<WriteSums> {
+        let ranges = self.ranges.read();
+        let (_, range) =
+            ranges.range((table, end)..).next().filter(|((of, _), range)| *of == table && range.start <= start)?;
+        if let Summed::Writes(sums) = &*range.sums.lock() { Some(sums.clone()) } else { None }
+    }
+
+    /// Call this when a batch has failed, before its shards are unlocked. Its writes are in the sums, but may not be stored.
+    pub fn forget_sums(&self) {
+        for range in self.ranges.read().values() {
+            self.drop_sums(std::mem::replace(&mut range.sums.lock(), Summed::Unknown));
+        }
+    }
+
+    fn drop_sums(&self, summed: Summed) {
+        self.summed_ranges.fetch_sub(usize::from(matches!(summed, Summed::Writes(_))), Ordering::Relaxed);
+    }
+
+    /// Begins to track a range, in the place of all ranges that overlap it.
+    fn track(&self, engine: &dyn Engine, table: TableRef, end: Token, range: ChangedRange) {
+        let start = range.start;
+        self.retain(engine, (table, start)..=(table, Token::MAX), |_, from, to| to <= start || end <= from);
+        self.ranges.write().insert((table, end), range);
+        self.is_tracking.store(true, Ordering::Relaxed);
     }
 
     /// The next changed keys of a space from `first` to before `last`, at most `count_max`; `None` if it is not known which
@@ -143,6 +210,7 @@ impl ChangedKeys {
         for ((table, end), range) in ranges.extract_if(among, |(table, end), range| !is_kept(*table, range.start, *end))
         {
             self.size_bytes.fetch_sub(range.keys.into_inner().as_ref().map_or(0, size_bytes), Ordering::Relaxed);
+            self.drop_sums(range.sums.into_inner());
             if range.has_spilled.into_inner() {
                 let (first, last) = key::token_range(table, range.start, end);
                 STREAMED.into_iter().for_each(|space| {
@@ -186,13 +254,28 @@ impl RangeTransfers {
         if self.changed_keys.is_open(table, (start, end)) {
             return;
         }
-        self.changed_keys.retain(&*self.shared.engine, (table, start)..=(table, Token::MAX), |_, from, to| {
-            to <= start || end <= from
-        });
-        let keys = Mutex::new(Some(BTreeSet::new()));
-        let range = ChangedRange { start, keys, is_closed: false.into(), has_spilled: false.into() };
-        self.changed_keys.ranges.write().insert((table, end), range);
-        self.changed_keys.is_tracking.store(true, Ordering::Relaxed);
+        self.changed_keys.track(&*self.shared.engine, table, end, ChangedRange::new(start, Some(BTreeSet::new())));
+    }
+
+    /// On a new replica: sums the writes to a range from now on. Call it whenever the range's copy begins.
+    #[doc(hidden)]
+    pub fn sum_received_writes(&self, table: TableRef, (start, end): (Token, Token)) {
+        self.received.track(&*self.shared.engine, table, end, ChangedRange::new(start, None));
+    }
+
+    /// On a new replica: the sums of writes to a range, all of which are stored.
+    #[doc(hidden)]
+    pub fn received_sums(&self, table: TableRef, range: (Token, Token)) -> Option<WriteSums> {
+        let sums = self.received.sums(table, range)?;
+        self.shared.shards.wait_for_commits();
+        // A commit that has failed meanwhile has made the sums unknown.
+        self.received.sums(table, range).and(Some(sums))
+    }
+
+    /// On a new replica: forgets the sums of all ranges but those for which `is_kept` holds, by table, first and last token.
+    #[doc(hidden)]
+    pub fn forget_received_sums(&self, is_kept: impl FnMut(TableRef, Token, Token) -> bool) {
+        self.received.retain(&*self.shared.engine, .., is_kept);
     }
 
     /// Notes no more keys of a range: what is written from now on needs no copy.

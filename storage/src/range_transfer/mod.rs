@@ -7,3 +7,5 @@ mod key_reader;
 #[doc(hidden)]
 pub mod parts;
 pub mod stream;
+#[doc(hidden)]
+pub mod write_sums;

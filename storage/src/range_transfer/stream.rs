@@ -31,6 +31,7 @@ use super::changed_keys::ChangedKeys;
 use super::changes::digest;
 use super::key_reader::KeyReader;
 use super::parts::PARTS;
+use super::write_sums::WriteSums;
 use crate::engine::{Cursor, Space};
 use crate::indexes::Indexer;
 use crate::purge::Purger;
@@ -46,6 +47,8 @@ pub(super) const STREAMED: [Space; 2] = [Space::Headers, Space::Rows];
 const RESERVED_BYTES_MAX: usize = 4 << 20;
 /// Number of changed keys that are looked up for one block at most.
 const CHANGED_KEYS_EACH: usize = 2 << 10;
+/// A block ends after this many pages of changed keys, even if the new replica has all of them.
+const CHANGED_PAGES_MAX: usize = 64;
 /// Added to the space of a block that has digests in the place of values.
 pub(super) const DIGESTS: u8 = 0x80;
 
@@ -200,6 +203,8 @@ pub struct RangeTransfers {
     pub(super) indexer: Arc<Indexer>,
     pub(super) purger: Arc<Purger>,
     pub(crate) changed_keys: ChangedKeys,
+    /// The writes to the ranges that are copied to this node.
+    pub(crate) received: ChangedKeys,
 }
 
 /// The former name of [`RangeTransfers`].
@@ -211,7 +216,14 @@ impl RangeTransfers {
             // A full disk must not keep the store from opening.
             _ = super::changed_keys::delete_spilled(&*shared.engine);
         }
-        RangeTransfers { shared, trees, indexer, purger, changed_keys: ChangedKeys::default() }
+        RangeTransfers {
+            shared,
+            trees,
+            indexer,
+            purger,
+            changed_keys: ChangedKeys::default(),
+            received: ChangedKeys::default(),
+        }
     }
 
     /// The next block of a stream of the tokens `start < token <= end` of a table, of about `bytes_max`.
@@ -226,34 +238,67 @@ impl RangeTransfers {
         streamed: Streamed,
         bytes_max: usize,
     ) -> Result<StreamBlock, StoreError> {
+        self.read_block((table, (start, end)), after, (streamed, None), bytes_max)
+    }
+
+    /// Like a block of [`Streamed::Changed`], without the keys for which the new replica has the same sums.
+    ///
+    /// # Errors
+    /// As [`RangeTransfers::stream_block`].
+    #[doc(hidden)]
+    pub fn changed_block(
+        &self,
+        table: TableRef,
+        range: (Token, Token),
+        (after, received): (&StreamPosition, Option<&WriteSums>),
+        bytes_max: usize,
+    ) -> Result<StreamBlock, StoreError> {
+        self.read_block((table, range), after, (Streamed::Changed, received), bytes_max)
+    }
+
+    fn read_block(
+        &self,
+        (table, range): (TableRef, (Token, Token)),
+        after: &StreamPosition,
+        (streamed, received): (Streamed, Option<&WriteSums>),
+        bytes_max: usize,
+    ) -> Result<StreamBlock, StoreError> {
         self.shared.check_table(table)?;
-        let (first, last) = key::token_range(table, start, end);
+        let (first, last) = key::token_range(table, range.0, range.1);
         let snapshot = self.shared.engine.snapshot()?;
+        let sums = received.and_then(|received| Some((self.changed_keys.sums(table, range)?, received)));
+        let is_received = |key: &Bytes| sums.as_ref().is_some_and(|(own, received)| own.agrees_with(received, key));
         let mut block = BlockBuilder::new(after.clone(), streamed, bytes_max);
-        while let Some(space) = STREAMED.get(usize::from(block.next.space)).filter(|_| block.is_empty()) {
+        let mut looked_up = 0;
+        for _ in 0..CHANGED_PAGES_MAX {
+            let Some(space) = STREAMED.get(usize::from(block.next.space)) else { break };
             block.begin(*space);
             let after = &block.next.key;
             let from =
                 if after.is_empty() { first.clone() } else { [after.as_ref(), &[0]].concat().max(first.clone()) };
             let changed = match streamed {
                 Streamed::All => None,
-                Streamed::Changed => self.changed_keys.next(
-                    &*snapshot,
-                    (table, (start, end)),
-                    *space,
-                    (&from, &last),
-                    CHANGED_KEYS_EACH,
-                )?,
+                Streamed::Changed => {
+                    self.changed_keys.next(&*snapshot, (table, range), *space, (&from, &last), CHANGED_KEYS_EACH)?
+                }
             };
             let is_done = match changed {
                 Some(keys) => {
-                    block.add_keys(&mut KeyReader::new(&*snapshot, *space, &last), &keys)?
-                        && keys.len() < CHANGED_KEYS_EACH
+                    let unsure = keys.iter().filter(|key| !is_received(key)).inspect(|_| looked_up += 1);
+                    let has_all = block.add_keys(&mut KeyReader::new(&*snapshot, *space, &last), unsure)?;
+                    if let Some(last_key) = keys.last().filter(|_| has_all) {
+                        block.next.key = last_key.clone();
+                    }
+                    has_all && keys.len() < CHANGED_KEYS_EACH
                 }
                 None => block.add_all(&mut *snapshot.cursor_uncached(*space, &from, &last)?)?,
             };
             if is_done {
                 block.next = StreamPosition { space: block.next.space + 1, key: Bytes::new() };
+            }
+            // A block has the entries of only one space.
+            if !block.is_empty() && (is_done || block.is_full() || looked_up >= CHANGED_KEYS_EACH) {
+                break;
             }
         }
         Ok(block.finish())

@@ -195,6 +195,7 @@ impl Store {
         let written = self.shared.engine.write(batch, if is_synced { durability } else { Durability::NoSync });
         if written.is_err() {
             guards.iter_mut().for_each(LockedShard::touch_all);
+            self.range_transfers.received.forget_sums();
         }
         match written {
             Err(EngineError::Io(_)) if is_planted(Bug::IgnoreDiskError) => Ok(()),
@@ -211,7 +212,9 @@ impl Store {
             WriteRef::Group(group) => &group.mutations,
             WriteRef::Hint(_) | WriteRef::Record(_) => &[],
         };
-        mutations.iter().try_for_each(|mutation| self.indexer.write_entries(mutation.table, &mutation.partition))
+        let written = mutations.iter().try_for_each(|one| self.indexer.write_entries(one.table, &one.partition));
+        // The batch of the rows will not be written.
+        written.inspect_err(|_| self.range_transfers.received.forget_sums())
     }
 
     /// Commits the mutation with this index in batches of its own, the deletions first.
@@ -332,7 +335,9 @@ impl Store {
                         (xxh3_64_with_seed(&xxh3_64(&value).to_be_bytes(), hash), size_bytes + key.len() + value.len());
                 }
                 let key = Bytes::from(key);
-                self.range_transfers.changed_keys.note(mutation.table, partition.token, space, &key, batch);
+                for changed in [&self.range_transfers.changed_keys, &self.range_transfers.received] {
+                    changed.note((mutation.table, partition.token), space, (&key, &value), batch);
+                }
                 if is_hot {
                     hot_keys.push((space, key.clone()));
                 }

@@ -42,7 +42,7 @@ pub use crate::indexes::{IndexCheck, IndexRules, IndexStep, IndexVerification, I
 pub use crate::outbox::{CapturedTable, Outbox, Outboxes};
 pub use crate::purge::{PurgeCommand, PurgePass, PurgeProgress, PurgeRules, Purger};
 pub use crate::range_transfer::stream::{self, RangeTransfers, Streams};
-pub use crate::range_transfer::{changes as stream_changes, parts as stream_parts};
+pub use crate::range_transfer::{changes as stream_changes, parts as stream_parts, write_sums};
 pub use crate::reclaim::{ReclaimBacklog, Reclaimer};
 pub use crate::shared::{IndexSettings, ReadMode, Refusal, StoreError, StoreSettings, StoreStats};
 pub use checkpoint::Checkpointer;

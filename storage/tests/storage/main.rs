@@ -29,3 +29,4 @@ mod tiers;
 mod time_series;
 mod trees;
 mod vector_indexes;
+mod write_sums;

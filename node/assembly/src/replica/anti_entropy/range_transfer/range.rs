@@ -1,11 +1,13 @@
 //! One range that is streamed to this node, and the position of its transfer.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use starling_cluster::LogPosition;
 use starling_cluster::movements::RangeMovement;
 use starling_message::{Payload, StreamWanted};
 use starling_ring::{HostId, Token};
 use starling_storage::model::TableRef;
+use starling_storage::store::Store;
 use starling_storage::store::stream::StreamPosition;
 use starling_storage::store::stream_changes::LackingKeys;
 
@@ -74,6 +76,8 @@ pub(super) struct RangeTransfer {
     pub at: StreamPosition,
     /// The changed keys after `at` whose values this node still needs, and the position of the changes after them.
     pub missing: Option<(LackingKeys, StreamPosition)>,
+    /// The encoded sums of the writes that this node had when the changes were first requested. Empty if there are none.
+    pub sums: Bytes,
     /// Monotonic time before which the source is not asked again, in microseconds.
     pub paused_until_us: u64,
     /// Number of consecutive failures with the current source.
@@ -92,6 +96,7 @@ impl RangeTransfer {
             only_changed: is_joint,
             at: StreamPosition::default(),
             missing: None,
+            sums: Bytes::new(),
             paused_until_us: 0,
             failures: 0,
             stalled_since_us: None,
@@ -155,10 +160,27 @@ impl RangeTransfer {
         }
     }
 
+    /// The position of the next request. It begins with the sums of this node's writes if they can spare the source some keys.
+    pub fn encode_position(&mut self, store: &Store, range: &TransferredRange) -> Payload {
+        let (transfers, tokens) = (store.range_transfers(), (range.start, range.end));
+        if self.at == StreamPosition::default() && self.missing.is_none() {
+            // The source begins to track the writes at the first request of a copy, and ends at the first request for changes.
+            match self.only_changed {
+                true => self.sums = transfers.received_sums(range.table, tokens).map_or_default(|sums| sums.encode()),
+                false => transfers.sum_received_writes(range.table, tokens),
+            }
+        }
+        let sums = if self.only_changed && self.missing.is_none() { &self.sums[..] } else { &[] };
+        Payload([sums, &self.at.encode()].concat().into())
+    }
+
     /// Moves on after a block. If the data of several replicas is needed, the full copy is followed by the changes,
     /// which include the rows that the source got from the other replicas.
     pub fn advance(&mut self, next: StreamPosition) {
         self.at = next;
+        if self.at.is_end() {
+            self.sums = Bytes::new();
+        }
         if self.at.is_end() && !self.only_changed && self.sources.len() > 1 {
             (self.only_changed, self.at) = (true, StreamPosition::default());
         }

@@ -25,6 +25,8 @@ use crate::replica::anti_entropy::tick::{Tick, delete_stale_keys};
 use crate::shared::background::{POLL_INTERVAL, Step};
 use crate::shared::cluster_state::ClusterState;
 
+/// From this format version on, all sources understand the sums of received writes.
+const SUMS_SINCE: u8 = 9;
 /// After this many consecutive failures a range is streamed from another source, if it has one.
 const FAILURES_MAX: u32 = 15;
 /// Pause after the first failure, in microseconds. It is short, because the source usually only lacks the newest log entry.
@@ -177,6 +179,11 @@ impl RangeReceiver {
             CHECKPOINT_PREFIX,
             &self.transfers.keys().map(TransferredRange::key).collect(),
         );
+        let planned = BTreeSet::from_iter(self.transfers.keys().map(|range| (range.table, range.start, range.end)));
+        context
+            .store
+            .range_transfers()
+            .forget_received_sums(|table, start, end| planned.contains(&(table, start, end)));
         shared.transfer_progress.set_plan(self);
         shared.transfer_progress.set_complete(self.complete_ranges());
     }
@@ -267,11 +274,15 @@ impl RangeReceiver {
         self.requests.by_number.len() > before
     }
 
-    fn send_request(&self, tick: &Tick, range: TransferredRange, source: HostId) -> Option<u64> {
-        let transfer = self.transfers.get(&range).expect("the range was chosen from the planned transfers");
+    fn send_request(&mut self, tick: &Tick, range: TransferredRange, source: HostId) -> Option<u64> {
+        let transfer = self.transfers.get_mut(&range).expect("the range was chosen from the planned transfers");
         debug_assert_eq!(transfer.source, Some(source), "a transfer's position is valid only for its own source");
         let fence = table_fence(tick.cluster, tick.cluster.table_ranges(range.table.id)?);
-        let (after, wanted) = (Payload(transfer.at.encode()), transfer.wanted());
+        let after = match tick.cluster.metadata.format_version.number() >= SUMS_SINCE {
+            true => transfer.encode_position(&tick.context.store, &range),
+            false => Payload(transfer.at.encode()),
+        };
+        let wanted = transfer.wanted();
         let ask = SyncAsk::Stream(StreamRequest { start: range.start, end: range.end, after, wanted });
         let (number, table) = (tick.next_request_number(), (range.table.id.0, range.table.incarnation));
         let message = SyncMessage::Ask { number, table, purge_before_s: i64::MIN, fence, ask };

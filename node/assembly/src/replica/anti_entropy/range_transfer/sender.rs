@@ -12,6 +12,7 @@ use starling_storage::model::{TableId, TableRef};
 use starling_storage::store::StoreError;
 use starling_storage::store::stream::{StreamPosition, Streamed};
 use starling_storage::store::stream_changes::LackingKeys;
+use starling_storage::store::write_sums::WriteSums;
 
 use super::progress::TransferTotals;
 use super::tracking::Tracking;
@@ -121,7 +122,7 @@ impl RangeSender {
         if !shared.catch_up.covers(cluster, &shared.repairs, table, request.start, request.end) {
             return Ok(SyncAnswer::Refused(ReplicaFailure::CatchingUp));
         }
-        let after = StreamPosition::decode(&request.after.0)?;
+        let (received, after) = WriteSums::decode_with_position(&request.after.0)?;
         let range = (request.start, request.end);
         let block_bytes = block_bytes(tick);
         let store = &context.store;
@@ -161,7 +162,7 @@ impl RangeSender {
                     self.tracking.close(store, table, range);
                 }
                 self.tracking.before_changes(store, from, table, range);
-                store.range_transfers().stream_block(table, range, &after, Streamed::Changed, block_bytes)?
+                store.range_transfers().changed_block(table, range, (&after, received.as_ref()), block_bytes)?
             }
             StreamWanted::Lacking(keys) => {
                 store.range_transfers().lacking_values(table, range, &LackingKeys::decode(&keys.0)?, block_bytes)?
