@@ -63,7 +63,13 @@ impl World {
         let (rounds, since_us, before) = self.rounds_when_equal;
         let is_under_way = rounds > 0 && nodes.iter().any(|node| node.anti_entropy.awaited(since_us, |_| true) > 0);
         if !is_under_way {
-            // The first round may still transfer writes that were in flight.
+            // The first round may still transfer writes that were in flight. So may a round during which cells are being purged: it is repeated.
+            let was_purging = std::mem::replace(
+                &mut self.is_purging_expired,
+                rounds > 0 && oracle::convergence::differ_in_expired_cells(&self.machines),
+            );
+            let rounds =
+                if rounds == 2 && moved != before && (was_purging || self.is_purging_expired) { 1 } else { rounds };
             if rounds == 2 && moved != before {
                 self.violation(format!("equal replicas sent each other {} rows", moved - before));
             }

@@ -87,6 +87,8 @@ pub struct World {
     pub(crate) has_replicas: bool,
     /// Comparison rounds since the replicas became equal, start of the last one in microseconds, and rows sent until then.
     pub(crate) rounds_when_equal: (u32, u64, u64),
+    /// Whether only some replicas had purged an expired cell when the last of those rounds began.
+    pub(crate) is_purging_expired: bool,
     /// When the last delayed write arrives, in microseconds. Replicas that are equal before that can differ again.
     pub(crate) last_write_due_us: u64,
     /// Start of the setup, in simulated microseconds.
@@ -184,6 +186,7 @@ impl World {
             side: SideSchema::default(),
             phase: Phase::Setup,
             rounds_when_equal: (0, 0, 0),
+            is_purging_expired: false,
             last_write_due_us: 0,
             setup_at_us: 1_000_000,
             end_us: u64::MAX,

@@ -9,6 +9,16 @@ use crate::machine::Machine;
 
 /// The first difference between replicas.
 pub fn problem(machines: &[Machine]) -> Option<String> {
+    difference(machines, true)
+}
+
+/// Whether equal replicas differ in expired cells that only some of them have purged. Repair may then send such a cell in vain.
+pub(crate) fn differ_in_expired_cells(machines: &[Machine]) -> bool {
+    difference(machines, false).is_some()
+}
+
+/// With `ignores_expired`, the cells that any replica may have purged count on none.
+fn difference(machines: &[Machine], ignores_expired: bool) -> Option<String> {
     let views = machines.iter().filter_map(|machine| machine.life.as_ref()?.node.cluster_state());
     let view = views.max_by_key(|view| view.metadata.position)?;
     let machine_of = |index: u16| {
@@ -24,7 +34,11 @@ pub fn problem(machines: &[Machine]) -> Option<String> {
             || machines.iter().filter_map(|machine| machine.life.as_ref()?.store.purger().settled(table.table));
         let settled = Settled {
             written_before_s: purge_horizon_s,
-            expired_before_s: purges().map(|settled| settled.expired_before_s).max().unwrap_or(i64::MIN),
+            expired_before_s: purges()
+                .filter(|_| ignores_expired)
+                .map(|settled| settled.expired_before_s)
+                .max()
+                .unwrap_or(i64::MIN),
         };
         let ranges = view.placement(&table.keyspace)?.scan_ranges();
         ranges.into_iter().find_map(|(start, end, replicas)| {
