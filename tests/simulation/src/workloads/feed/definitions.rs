@@ -45,6 +45,11 @@ impl Definitions {
         (before != now).then(|| format!("no restore can tell when sim.feed has changed from {before} to {now}"))
     }
 
+    /// Whether the manual lets a restore refuse this stamp: it lies amid more than 16 alterations, which may all have been unpublished.
+    pub fn may_be_refused(&self, until: u64) -> bool {
+        self.by_stamp.range(until + 1..).count() >= 16
+    }
+
     /// The problem with the schema of a restore to a stamp.
     pub fn difference(&self, restored: &Schema, until: u64) -> Option<String> {
         let expected = self.by_stamp.range(..=until).next_back()?.1.as_ref()?;

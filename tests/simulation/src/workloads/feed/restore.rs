@@ -90,7 +90,10 @@ fn restore(world: &mut World, snapshot: Restorable, definitions: &Definitions) -
     let span_us = world.random.pick(&[1, 1_000_000, 20_000_000, u64::MAX]).min(history.latest - earliest + 1);
     let until = earliest + world.random.below(span_us);
     checkpoints.retain(|checkpoint: &Store| latest_write(checkpoint).is_ok_and(|latest| latest <= until));
-    let point = history.at(&log, &saved.schema, until)?;
+    let point = match history.at(&log, &saved.schema, until) {
+        Err(refusal) if refusal.contains("altered so often") && definitions.may_be_refused(until) => return Ok(None),
+        point => point?,
+    };
     // The command warns of an uncertain definition.
     if let Some(problem) = definitions.difference(&point.schema, until).filter(|_| point.is_definition_certain()) {
         return Err(problem);
