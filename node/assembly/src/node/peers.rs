@@ -35,7 +35,13 @@ impl Node {
     /// The nodes that repair, purging, change streams and the builds of views may be waiting for.
     pub fn awaited(&self) -> Vec<AwaitedNode> {
         let Some(cluster) = self.cluster_state() else { return Vec::new() };
-        let awaited = self.context.troubles.present().into_iter().map(|(host_id, trouble)| {
+        // The troubles come from the last tick and from gossip, so they may still name a node that has left.
+        let is_present = |host: HostId| cluster.metadata.node(host).is_some();
+        let troubles = self.context.troubles.present().into_iter().filter(|(host, trouble)| match trouble {
+            Trouble::SilentTo(other) => is_present(*host) && is_present(*other),
+            _ => is_present(*host),
+        });
+        let awaited = troubles.map(|(host_id, trouble)| {
             let (is_hidden, state) = match trouble {
                 Trouble::Down => (false, "is down".to_owned()),
                 Trouble::Silent => (true, format!("does not answer {}", cluster.node_name(cluster.local))),

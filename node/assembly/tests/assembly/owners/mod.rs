@@ -9,6 +9,7 @@ mod node;
 mod repair_sessions;
 mod searches;
 mod speculation;
+mod troubles;
 
 use std::sync::atomic::Ordering;
 

@@ -325,6 +325,15 @@ impl Lone {
         self.append(&entry_after(&self.metadata, Change::Departing(departure)));
     }
 
+    /// The cluster removes a member that has no data. No time passes.
+    pub fn remove_at_once(&mut self, number: u8) {
+        for change in [Change::Removing(host(number)), Change::Left(host(number))] {
+            let entry = entry_after(&self.metadata, change);
+            self.learn(&entry);
+            self.metadata = self.metadata.apply(&entry).unwrap();
+        }
+    }
+
     /// A fourth node begins to join, and this node sees it alive.
     pub fn admit_joiner(&mut self) {
         let member = Member { tokens: vec![Token(1)], ..member(3) };
