@@ -32,13 +32,13 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Skips the test `name` if ChromeDriver is not installed.
+    /// Skips the test `name` unless `TEST_CHROMEDRIVER` names ChromeDriver.
     pub fn start(name: &str, directory: &Path) -> Option<Browser> {
-        if Command::new("chromedriver").arg("--version").output().is_err() {
-            skip(name, "chromedriver is not installed");
+        let Some(chromedriver) = std::env::var_os("TEST_CHROMEDRIVER") else {
+            skip(name, "TEST_CHROMEDRIVER is not set: only the stage `ecosystem` has a browser");
             return None;
-        }
-        let mut command = Command::new("chromedriver");
+        };
+        let mut command = Command::new(chromedriver);
         command.arg("--port=0").env("HOME", directory);
         let (driver, mut port) = (process::start(command, directory, "chromedriver"), None);
         wait_until("ChromeDriver listens", || {
