@@ -88,7 +88,7 @@ class Cassandra(Database):
 
     name = "Cassandra"
 
-    def __init__(self, space: Workspace, which: str, sync: str, count: int) -> None:
+    def __init__(self, space: Workspace, which: str, sync: str, count: int, prefix: str = "") -> None:
         host, _, pid = which.rpartition(":")
         super().__init__(space, host or f"{space.network}.200")
         if host:
@@ -102,7 +102,7 @@ class Cassandra(Database):
             require(not listens(host), f"another server listens on {host}")
             folder = space.path()
             command, self.nodetool = cassandra_setup.configure(space, which, folder, host, ring, sync)
-            nodes[host], self.data = space.spawn(command), folder / "data"
+            nodes[host], self.data = space.spawn(f"{prefix} {command}"), folder / "data"
         for host, node in nodes.items():
             node.wait_until(partial(listens, host))
         self.processes = [node.child.pid for node in nodes.values()]

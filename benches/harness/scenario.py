@@ -49,10 +49,11 @@ class Run(Workspace):
         """New nodes of Starling. One node is followed by an empty Cassandra, if the run is beside Cassandra."""
         return [self.cluster(count, commitlog_sync=sync), *(self.peers(sync) if count == 1 else [])]
 
-    def peers(self, sync: str, count: int = 1) -> list[Cassandra]:
+    def peers(self, sync: str, count: int = 1, prefix: str = "") -> list[Cassandra]:
+        """An empty Cassandra, if the run is beside Cassandra. The prefix comes before the command of a new node."""
         if not self.beside:
             return []
-        self.cassandra = self.cassandra or Cassandra(self, self.beside, sync, count)
+        self.cassandra = self.cassandra or Cassandra(self, self.beside, sync, count, prefix)
         self.cassandra.empty()
         return [self.cassandra]
 

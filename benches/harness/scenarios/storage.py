@@ -1,6 +1,7 @@
 """Disk space, write amplification, and data that exceeds the memory."""
 
 import time
+from collections.abc import Iterator
 
 from ..database import Database, file_bytes
 from ..nodes import Cluster
@@ -62,7 +63,7 @@ def large_values(run: Run, rounds: int = 4) -> None:
 def at_size(run: Run, gb: int = 20, memory_mib: int = 1024, minutes: int = 20, only_cassandra: bool = False) -> None:
     """One node with far more data than memory: the load, a restart, overwrites, and a mix at half of saturation.
 
-    Starling runs in a cgroup. The harness does not limit Cassandra's memory, so start that node yourself.
+    The databases run one after the other, each in a cgroup. The harness does not limit a node that already runs.
     """
     rows = run.size(gb * 1_000_000)
     flags = f"--keys {rows} --value-bytes 1000 --consistency one"
@@ -86,11 +87,15 @@ def at_size(run: Run, gb: int = 20, memory_mib: int = 1024, minutes: int = 20, o
         run.table("phase", "database").add(name, database.name, **figures)
         return load.part(0.5)
 
-    command = "" if only_cassandra else f"{run.memory_limit(memory_mib)} {run.binaries[0]}"
-    for database in [
-        *([run.cluster(1, command, commitlog_sync="periodic")] if command else []),
-        *run.peers("periodic"),
-    ]:
+    def databases() -> Iterator[Database]:
+        if not only_cassandra:
+            command = f"{run.memory_limit(memory_mib)} {run.binaries[0]}"
+            yield (cluster := run.cluster(1, command, commitlog_sync="periodic"))
+            cluster.remove()
+        if run.beside:
+            yield from run.peers("periodic", prefix=run.memory_limit(memory_mib))
+
+    for database in databases():
         measure(database, "load", "", 1)
         if isinstance(database, Cluster):
             database.stop()
