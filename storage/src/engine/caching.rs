@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::row_cache::{RowCache, Write};
 use crate::engine::{
-    self, Batch, BatchOperation, Durability, Engine, EngineError, EngineStats, Snapshot, Space, StagedEntries,
-    StagedFile,
+    self, Batch, BatchOperation, Durability, Engine, EngineError, EngineStats, IngestionCommit, Snapshot, Space,
+    StagedEntries, StagedFile,
 };
 
 /// Keeps rows that are looked up again and again in memory. Snapshots and cursors read the engine.
@@ -44,9 +44,16 @@ impl Engine for CachingEngine {
         self.engine.write(batch, durability)
     }
 
+    fn begin_ingest(&self, files: Vec<StagedFile>) -> Result<IngestionCommit<'_>, EngineError> {
+        let commit = self.engine.begin_ingest(files)?;
+        Ok(Box::new(|| {
+            let _write = self.cache.write_all();
+            commit()
+        }))
+    }
+
     fn ingest(&self, files: Vec<StagedFile>) -> Result<(), EngineError> {
-        let _write = self.cache.write_all();
-        self.engine.ingest(files)
+        self.begin_ingest(files)?()
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

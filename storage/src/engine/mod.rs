@@ -256,6 +256,10 @@ impl Drop for StagedFile {
     }
 }
 
+/// The last step of an ingestion, which makes the files visible. Writes wait for it. Dropping it deletes the files instead.
+#[doc(hidden)]
+pub type IngestionCommit<'a> = Box<dyn FnOnce() -> Result<(), EngineError> + 'a>;
+
 /// How strictly [`Engine::open_copy_as`] checks a copy of a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyMode {
@@ -295,6 +299,13 @@ pub trait Engine: Send + Sync {
     /// Does what [`Engine::ingest`] would otherwise have to do while writes wait.
     fn prepare_ingest(&self, _files: &[StagedFile]) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    /// Does the part of [`Engine::ingest`] during which writes go on, and returns the rest.
+    #[doc(hidden)]
+    fn begin_ingest(&self, files: Vec<StagedFile>) -> Result<IngestionCommit<'_>, EngineError> {
+        self.prepare_ingest(&files)?;
+        Ok(Box::new(move || self.ingest(files)))
     }
 
     /// Merges the values in files into those under the same keys, durably.

@@ -61,7 +61,7 @@ use reads::read_options;
 use super::large_values::{Collection, LargeValues};
 use super::{
     Batch, BatchOperation, Compacted, DiskLimit, DiskNeeds, Durability, Engine, EngineError, EngineSize, EngineStats,
-    KeyUse, Snapshot, Space, StagedEntries, StagedFile, Volume,
+    IngestionCommit, KeyUse, Snapshot, Space, StagedEntries, StagedFile, Volume,
 };
 
 /// Settings of the RocksDB engine.
@@ -309,13 +309,17 @@ impl RocksEngine {
     /// Records the first failure of a write or sync. A full disk is not counted: RocksDB refuses writes until there is
     /// space again, which it checks every 5 seconds, and then continues with a new log.
     fn stop_on<T>(&self, outcome: Result<T, rocksdb::Error>) -> Result<T, EngineError> {
-        outcome.map_err(|error| match engine_error(&error) {
-            EngineError::Full(message) => {
+        outcome.map_err(|error| self.stop_unless_full(engine_error(&error)))
+    }
+
+    fn stop_unless_full(&self, error: EngineError) -> EngineError {
+        match error {
+            EngineError::Full(_) => {
                 self.background.disk.note_full();
-                EngineError::Full(message)
+                error
             }
             error => self.stop(error),
-        })
+        }
     }
 
     fn stop(&self, error: EngineError) -> EngineError {
@@ -387,7 +391,7 @@ impl Engine for RocksEngine {
     }
 
     fn ingest(&self, files: Vec<StagedFile>) -> Result<(), EngineError> {
-        self.ingest_files(&files)
+        self.begin_ingest(files)?()
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -574,7 +578,8 @@ impl Engine for RocksEngine {
     super::forward::forward! {
         stage = stage_entries(space: Space, entries: Vec<(Bytes, Bytes)>, synced_bytes: usize)
             -> Result<StagedEntries, EngineError>;
-        prepare_ingest = prepare_for(files: &[StagedFile]) -> Result<(), EngineError>;
+        prepare_ingest = flush_ahead_of(files: &[StagedFile]) -> Result<(), EngineError>;
+        begin_ingest = link_files(files: Vec<StagedFile>) -> Result<IngestionCommit<'_>, EngineError>;
         release_logs = flush_small_spaces_if_logs_are_stale() -> Result<(), EngineError>;
         compact_tombstone_run = compact_due_run() -> Result<bool, EngineError>;
         compact_tiers = run_tiers(is_enabled: &dyn Fn() -> bool, must_stop: &dyn Fn() -> bool) -> Result<bool, EngineError>;

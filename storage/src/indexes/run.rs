@@ -58,8 +58,6 @@ impl Run {
         let factory = files.factory(Space::Indexes, false)?;
         let mut writer = factory.create()?;
         self.entries.iter().try_for_each(|at| writer.add(entry(at), &[]).map(drop))?;
-        let file = vec![writer.finish()?];
-        engine.prepare_ingest(&file)?;
-        engine.ingest(file).map(|()| batch)
+        engine.begin_ingest(vec![writer.finish()?])?().map(|()| batch)
     }
 }

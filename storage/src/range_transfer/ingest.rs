@@ -145,11 +145,11 @@ impl RangeTransfers {
         let changed = Vec::from_iter(parts.iter().map(|(part, _)| *part));
         let _index_work = self.indexer.pause();
         parts.iter().try_for_each(|(part, unindexed)| self.indexer.mark_unindexed(part.table, unindexed))?;
-        self.shared.engine.prepare_ingest(&files)?;
+        let commit = self.shared.engine.begin_ingest(files)?;
         self.change_ranges(&changed, Batch::new(), true, || {
             // As files do not go through the log, the marks of what they change have to be durable before.
             self.shared.engine.sync()?;
-            self.shared.engine.ingest(files)
+            commit()
         })?;
         Ok(true)
     }

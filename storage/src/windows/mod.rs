@@ -41,8 +41,8 @@ pub(crate) use loading::Loading;
 pub(crate) use planner::Wish;
 
 use crate::engine::{
-    self, Batch, Direction, Durability, Engine, EngineError, EngineStats, FIRST_WINDOW, Snapshot, Space, StagedEntries,
-    StagedFile,
+    self, Batch, Direction, Durability, Engine, EngineError, EngineStats, FIRST_WINDOW, IngestionCommit, Snapshot,
+    Space, StagedEntries, StagedFile,
 };
 use layout::Layout;
 use planner::{Activity, Planner};
@@ -229,6 +229,18 @@ impl Windows {
     }
 }
 
+/// Files that are being ingested. They stop counting as staged when this is dropped, whether they were ingested or deleted.
+struct Leaving<'a> {
+    windows: &'a Windows,
+    paths: Vec<PathBuf>,
+}
+
+impl Drop for Leaving<'_> {
+    fn drop(&mut self) {
+        self.windows.staged.lock().retain(|path, _| !self.paths.contains(path));
+    }
+}
+
 fn layout_key(table: TableRef) -> Vec<u8> {
     [META_KEY, &table.id.0.to_be_bytes(), &table.incarnation.to_be_bytes()].concat()
 }
@@ -284,11 +296,17 @@ impl Engine for Windows {
         Ok(staged)
     }
 
+    fn begin_ingest(&self, files: Vec<StagedFile>) -> Result<IngestionCommit<'_>, EngineError> {
+        let leaving = Leaving { windows: self, paths: files.iter().map(|file| file.path.clone()).collect() };
+        let commit = self.engine.begin_ingest(files)?;
+        Ok(Box::new(|| {
+            let _leaving = leaving;
+            commit()
+        }))
+    }
+
     fn ingest(&self, files: Vec<StagedFile>) -> Result<(), EngineError> {
-        let paths = Vec::from_iter(files.iter().map(|file| file.path.clone()));
-        let ingested = self.engine.ingest(files);
-        self.staged.lock().retain(|path, _| !paths.contains(path));
-        ingested
+        self.begin_ingest(files)?()
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

@@ -42,6 +42,8 @@ pub(super) struct BackgroundWrites {
     /// The time at which the limit allows all writes so far.
     allowed_at: Mutex<Instant>,
     pub(super) delayed_us: AtomicU64,
+    /// The number of threads that hold up all writes. Flushes and compactions have no limit meanwhile.
+    blockers: AtomicU64,
     /// For each space, how many of its files in level 0 may be ingested files.
     pub(super) ingested_files: [AtomicU64; Space::ALL.len()],
 }
@@ -59,6 +61,7 @@ impl BackgroundWrites {
             writers_bytes_per_s: AtomicU64::new(0),
             allowed_at: Mutex::new(Instant::now()),
             delayed_us: AtomicU64::new(0),
+            blockers: AtomicU64::new(0),
             // The last run may have left any number of them.
             ingested_files: Space::ALL.map(|_| AtomicU64::new(u64::MAX)),
         })
@@ -87,6 +90,7 @@ impl BackgroundWrites {
     fn follow(&self, backlog: Backlog) {
         let limit = backlog.background_limit(self.steady_bytes_per_s.load(Ordering::Relaxed).unsigned_abs());
         let limit = limit
+            .filter(|_| self.blockers.load(Ordering::Relaxed) == 0)
             .and_then(|limit| i64::try_from(limit).ok())
             .map_or(UNLIMITED_BYTES_PER_S, |limit| limit.min(UNLIMITED_BYTES_PER_S));
         if self.limiter.bytes_per_s() != limit {
@@ -126,6 +130,19 @@ impl RocksEngine {
                 self.background.trash.pace();
             }
         }
+    }
+
+    /// Runs work during which RocksDB accepts no writes, and counts its time as a stall. The work may wait for a flush, so flushes
+    /// have no limit meanwhile.
+    pub(super) fn hold_up_writes<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (background, began) = (&self.background, Instant::now());
+        background.blockers.fetch_add(1, Ordering::Relaxed);
+        background.limiter.set_bytes_per_s(UNLIMITED_BYTES_PER_S);
+        let outcome = work();
+        background.blockers.fetch_sub(1, Ordering::Relaxed);
+        background.delayed_us.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+        background.follow(self.backlog());
+        outcome
     }
 
     pub(super) fn set_steady_rate(&self, bytes_per_s: u64) {

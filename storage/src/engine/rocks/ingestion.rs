@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use rocksdb::{IngestExternalFileOptions, properties};
+use rocksdb::properties;
+use starling_ingestion::Prepared;
 
 use super::RocksEngine;
+use super::errors::shim_error;
 use super::file_writer::Factory;
 use crate::engine::row_files::FileFactory;
-use crate::engine::{EngineError, Space, StagedEntries, StagedFile};
+use crate::engine::{EngineError, IngestionCommit, Space, StagedEntries, StagedFile};
 
 /// Beginning of the names of files that are written to be ingested. What a crash leaves of them is removed at the next start.
 pub(super) const INGESTED: &str = "ingest-";
@@ -38,11 +39,10 @@ impl RocksEngine {
         Ok(StagedEntries::OnDisk(self.write_file(space, &entries, synced_bytes)?))
     }
 
-    /// Does the slow parts of an ingestion ahead of it, because its caller holds up all writes.
-    pub(super) fn prepare_for(&self, files: &[StagedFile]) -> Result<(), EngineError> {
+    /// Flushes the memtables of the files' spaces. While writes wait, RocksDB flushes each memtable that overlaps a file, so little
+    /// should be left for then.
+    pub(super) fn flush_ahead_of(&self, files: &[StagedFile]) -> Result<(), EngineError> {
         self.check()?;
-        // RocksDB writes out what the memtable has of the same keys before it takes files, and holds up writes meanwhile. Little
-        // is left for then.
         let spaces: BTreeSet<Space> = files.iter().map(|file| file.space).collect();
         for space in spaces {
             let unflushed_bytes =
@@ -54,24 +54,28 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// Makes files part of the data.
-    pub(super) fn ingest_files(&self, files: &[StagedFile]) -> Result<(), EngineError> {
+    /// Links files into the store, and syncs them. The result makes them part of the data.
+    pub(super) fn link_files(&self, files: Vec<StagedFile>) -> Result<IngestionCommit<'_>, EngineError> {
         self.check()?;
-        self.pace_background(files.len() * INGESTED_BYTES_MIN);
-        let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(true);
-        // Otherwise any open snapshot gives the files a sequence number, and RocksDB rewrites the last level's files to remove it.
-        options.set_snapshot_consistency(false);
-        for space in Space::ALL {
-            let paths: Vec<&Path> = files.iter().filter(|file| file.space == space).map(|file| &*file.path).collect();
-            if !paths.is_empty() {
-                let (family, count) = (self.family(space)?, paths.len() as u64);
-                self.stop_on(self.db.ingest_external_file_cf_opts(family, &options, paths))?;
-                let add = |files: u64| Some(files.saturating_add(count));
-                _ = self.background.ingested_files[space.index()].try_update(Ordering::Relaxed, Ordering::Relaxed, add);
-            }
+        if files.is_empty() {
+            return Ok(Box::new(|| Ok(())));
         }
-        Ok(())
+        let failed = |error| self.stop_unless_full(shim_error(&error));
+        let paths = files.iter().map(|file| Ok((self.family(file.space)?, &*file.path)));
+        let prepared = Prepared::new(&self.db, &paths.collect::<Result<Vec<_>, EngineError>>()?).map_err(failed)?;
+        self.pace_background(files.len() * INGESTED_BYTES_MIN);
+        self.flush_ahead_of(&files)?;
+        Ok(Box::new(move || {
+            self.check()?;
+            self.hold_up_writes(|| {
+                prepared.commit().map_err(failed)?;
+                for file in &files {
+                    let ingested = &self.background.ingested_files[file.space.index()];
+                    _ = ingested.try_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_add(1));
+                }
+                Ok(())
+            })
+        }))
     }
 
     pub(super) fn next_staged_file(&self, space: Space) -> StagedFile {
@@ -99,7 +103,55 @@ mod tests {
     use super::*;
     use crate::engine::rocks::RocksSettings;
     use crate::engine::row_files::RowFiles;
-    use crate::engine::{DiskLimit, Engine, Volume};
+    use crate::engine::{Batch, DiskLimit, Durability, Engine, Volume};
+
+    /// A file whose bounds enclose the key `m`.
+    fn file_around_m(engine: &RocksEngine) -> StagedFile {
+        engine.write_file(Space::Rows, &["a", "z"].map(|key| (key.into(), "value".into())), usize::MAX).unwrap()
+    }
+
+    fn write_m(engine: &RocksEngine, value: Vec<u8>) {
+        let mut batch = Batch::new();
+        batch.put(Space::Rows, &b"m"[..], value);
+        engine.write(batch, Durability::Sync).unwrap();
+    }
+
+    fn count_files(engine: &RocksEngine) -> usize {
+        let names = fs::read_dir(engine.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names.filter(|name| name.ends_with(".sst") || name.starts_with(INGESTED)).count()
+    }
+
+    #[test]
+    fn writes_go_on_while_files_are_linked_and_only_the_commit_shows_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
+        let dropped = engine.begin_ingest(vec![file_around_m(&engine)]).unwrap();
+        assert_eq!(count_files(&engine), 2, "the staged file and its link");
+        drop(dropped);
+        assert_eq!(count_files(&engine), 0);
+
+        let commit = engine.begin_ingest(vec![file_around_m(&engine)]).unwrap();
+        write_m(&engine, vec![1]);
+        assert_eq!((engine.sorted_files().unwrap().len(), engine.stats().unwrap().stalled_us), (0, 0));
+        commit().unwrap();
+        assert_eq!(engine.sorted_files().unwrap().len(), 2, "the ingested file and the flushed memtable");
+        assert!(engine.stats().unwrap().stalled_us > 0, "operators see the pause");
+    }
+
+    #[test]
+    fn the_flush_that_writes_wait_for_ignores_the_limit_of_background_writes() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
+        let commit = engine.begin_ingest(vec![file_around_m(&engine)]).unwrap();
+        // At this rate, the flush would take two hours, and the test would be ended.
+        engine.limit_background_writes(1_000);
+        write_m(
+            &engine,
+            (0..900_000u32).flat_map(|n| xxhash_rust::xxh3::xxh3_64(&n.to_be_bytes()).to_be_bytes()).collect(),
+        );
+        commit().unwrap();
+        assert_eq!(engine.stats().unwrap().background_write_limit_bytes_per_s, 1_000);
+    }
 
     #[test]
     fn ingested_files_stall_no_write_and_are_limited() {
