@@ -25,6 +25,8 @@ pub(crate) const WINDOWS_MAX: usize = 192;
 /// The number of windows over the time for which rows are stored, whatever the table asks for. Fewer windows keep expired rows for too
 /// long, and a scan has to merge all windows.
 const WINDOWS_PER_LIFE: Range<i64> = 6..48;
+/// The lowest such number for a table whose reads ask all windows for a few rows.
+const SPARSE_WINDOWS_PER_LIFE: i64 = 4;
 /// A window also waits for the rows that are late by this fraction of its length, and by this many seconds.
 const LATE_SHARE: i64 = 8;
 const LATE_S: i64 = 2;
@@ -42,6 +44,8 @@ pub(super) struct Plan {
     pub is_tentative: bool,
     /// Whether windows should be as long as they may be.
     pub is_long: bool,
+    /// Whether many reads open several windows for a few rows. Windows may then be longer.
+    pub is_read_sparsely: bool,
     /// The present time, if the table gets too few writes for a window. Rows of earlier periods may be the start of a large import.
     pub small_after_s: Option<i64>,
     /// How most recent writes [spell](spelling_of) their times, if that is clear.
@@ -55,7 +59,8 @@ impl Plan {
     }
 
     pub fn length_max_s(self) -> i64 {
-        (self.life_s() / WINDOWS_PER_LIFE.start).max(1)
+        let windows = if self.is_read_sparsely { SPARSE_WINDOWS_PER_LIFE } else { WINDOWS_PER_LIFE.start };
+        (self.life_s() / windows).max(1)
     }
 
     pub fn length_s(self) -> i64 {

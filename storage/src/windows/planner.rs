@@ -82,6 +82,7 @@ impl Planner {
             ttl_s: if is_wanted { self.ttl_s.into() } else { 0 },
             is_tentative: self.lead < LEAD_MAX / 2,
             is_long: false,
+            is_read_sparsely: false,
             small_after_s: None,
             spelling: self.spelling.filter(|_| self.spelling_lead >= LEAD_MAX / 4),
         }
@@ -96,8 +97,10 @@ impl Planner {
             observed_s
                 .is_some_and(|(from_s, to_s)| bytes * length_s as f64 / ((to_s - from_s) as f64) < bytes_min.into())
         };
+        let is_read_sparsely = activity.sparse_reads.load(Ordering::Relaxed) >= SPARSE_READS_MIN;
         Plan {
-            is_long: activity.sparse_reads.load(Ordering::Relaxed) >= SPARSE_READS_MIN
+            is_read_sparsely,
+            is_long: is_read_sparsely
                 || is_small(plan.length_s())
                 || bytes < self.created_windows as f64 * f64::from(bytes_min),
             small_after_s: observed_s.filter(|_| is_small(plan.length_max_s())).map(|(_, now_s)| now_s),
@@ -171,5 +174,22 @@ impl Planner {
             false => layout.period_for(place, &row, self.plan(activity)),
         });
         Some(obstacle.err().unwrap_or("the present period has older rows outside windows"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_reads_that_find_few_rows_in_many_windows_make_windows_a_quarter_of_the_ttl() {
+        let wish = Some(Wish { window_s: 10, grace_s: 0, window_bytes_min: 0 });
+        let planner = Planner { wish, ttl_s: 480, lead: LEAD_MAX, ..Planner::default() };
+        let length_after_reads = |windows: u32, rows: u64| {
+            let activity = Activity::default();
+            (0..SPARSE_READS_MIN).for_each(|_| activity.note_read(windows, rows));
+            planner.plan(&activity).length_s()
+        };
+        assert_eq!([length_after_reads(2, 5), length_after_reads(48, 4_800), length_after_reads(48, 5)], [10, 10, 120]);
     }
 }

@@ -22,7 +22,7 @@ const STEP_S: i64 = 10;
 const STEPS: i64 = 64;
 /// What a request costs besides its lookups of blocks, in such lookups: it takes 19 µs, and the two lookups of a window take 1.6 µs.
 const READ_LOOKUPS: f64 = 24.0;
-/// A read without a time range still has to ask six to ten windows.
+/// A read without a time range still has to ask five to nine windows.
 const UNBOUNDED_READ_RATIO_MAX: f64 = 2.0;
 
 #[derive(Clone, Copy, Debug)]
