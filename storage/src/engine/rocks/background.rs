@@ -9,8 +9,8 @@ use starling_rate_limiter::RateLimiter;
 
 use super::RocksEngine;
 use super::disk_use::DiskUse;
-use super::options::{MEMTABLES, memtable_bytes};
-use super::pressure::Backlog;
+use super::options::{MEMTABLES, blob_memtable_bytes, memtable_bytes, memtables_max};
+use super::pressure::{Backlog, Memtables};
 use super::trash::Trash;
 use crate::engine::{Batch, BatchOperation, EngineError, Space};
 
@@ -151,20 +151,17 @@ impl RocksEngine {
         self.background.follow(self.backlog());
     }
 
-    /// Lifts the writers' limit once the backlog has shrunk, even if nothing is written.
+    /// Follows the backlog while writers are held back, even if nothing is written. One large batch can fill a memtable between two looks.
     pub(super) fn review_writers_limit(&self) {
-        if self.background.writers_bytes_per_s.load(Ordering::Relaxed) > 0 {
+        if self.background.writers_bytes_per_s.load(Ordering::Relaxed) > 0 || self.last_room_bytes().is_some() {
             self.background.follow(self.backlog());
         }
     }
 
     fn backlog(&self) -> Backlog {
-        let memtables = Vec::from_iter(self.values_of(properties::NUM_IMMUTABLE_MEM_TABLE));
         let pending = self.pending_compactions();
         let mut backlog = Backlog {
-            memtables: memtables.iter().copied().max().unwrap_or(0),
-            last_room_bytes: (memtables.get(Space::Rows.index()) >= Some(&(MEMTABLES - 1)))
-                .then(|| self.memtable_room_bytes()),
+            last_room_bytes: self.last_room_bytes(),
             level_bytes: pending.level_bytes,
             new_level_bytes: pending.new_level_bytes,
             tier_debt: pending.tiers.debt,
@@ -182,21 +179,50 @@ impl RocksEngine {
         backlog
     }
 
-    /// How much more the present memtable of rows takes, in bytes.
-    fn memtable_room_bytes(&self) -> u64 {
-        let size_bytes = self.background.disk.shape.memtable_bytes(memtable_bytes(Space::Rows, &self.settings)) as u64;
-        let used_bytes = self.values_of(properties::CUR_SIZE_ACTIVE_MEM_TABLE).nth(Space::Rows.index());
-        size_bytes.saturating_sub(used_bytes.unwrap_or(0))
+    fn last_room_bytes(&self) -> Option<u64> {
+        let rooms = self.families().enumerate().filter_map(|(index, family)| {
+            let value = |property| self.db.property_int_value_cf(&family, property).ok().flatten();
+            let waiting = value(properties::NUM_IMMUTABLE_MEM_TABLE).filter(|waiting| *waiting > 0)?;
+            // The family of large values comes after the spaces.
+            let (count_max, wanted_bytes) = match Space::ALL.get(index) {
+                Some(space) => (memtables_max(*space), memtable_bytes(*space, &self.settings)),
+                None => (MEMTABLES, blob_memtable_bytes(&self.settings)),
+            };
+            let full_bytes = self.background.disk.shape.memtable_bytes(wanted_bytes) as u64;
+            let active_bytes = value(properties::CUR_SIZE_ACTIVE_MEM_TABLE)?;
+            Memtables { waiting, count_max, full_bytes, active_bytes }.last_room_bytes()
+        });
+        rooms.min()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use xxhash_rust::xxh3::xxh3_64;
 
-    use super::{BYTES_PER_LOOK, RocksEngine, STEADY_BYTES_PER_S};
+    use super::{BYTES_PER_LOOK, Ordering, RocksEngine, STEADY_BYTES_PER_S};
     use crate::engine::rocks::RocksSettings;
     use crate::engine::{Batch, Durability, Engine, Space};
+
+    #[test]
+    fn a_low_limit_of_flushes_is_lifted_before_the_memtables_of_any_space_are_full() {
+        for space in [Space::Indexes, Space::Hints, Space::Meta] {
+            let folder = tempfile::tempdir().expect("folder");
+            let engine = RocksEngine::open(folder.path(), &RocksSettings::default()).expect("store");
+            // At this rate no flush ends during the test.
+            engine.limit_background_writes(10_000);
+            let noise = (0..8_192u32).flat_map(|number| xxh3_64(&number.to_be_bytes()).to_be_bytes());
+            let (value, mut keys) = (Bytes::from_iter(noise), 0u32..);
+            while engine.background.limit_bytes_per_s() > 0 {
+                assert!(!engine.stats().expect("figures").is_write_stopped, "{space:?}");
+                let mut batch = Batch::default();
+                batch.put(space, keys.next().expect("a key").to_be_bytes().to_vec(), value.clone());
+                engine.write(batch, Durability::NoSync).expect("write");
+            }
+            assert!(engine.background.writers_bytes_per_s.load(Ordering::Relaxed) > 0, "{space:?}");
+        }
+    }
 
     #[test]
     fn flushed_files_that_pile_up_lift_the_limit_and_slow_writers_down_without_a_stop() {

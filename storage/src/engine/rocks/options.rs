@@ -24,8 +24,9 @@ const HASH_INDEX_RATIO: f64 = 0.75;
 /// Size of a memtable's Bloom filter, as a part of the memtable. It spares most lookups the search of memtables that do not have
 /// their key. 0 to 0.25.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.02;
-/// Number of memtables of a space. RocksDB stops writes while all of them are full.
+/// Number of memtables of a column family, and of the index entries. RocksDB stops all writes while those of one family are full.
 pub(super) const MEMTABLES: u64 = 3;
+const INDEXES_MEMTABLES: u64 = 2;
 /// Memtable size of the small spaces, in bytes.
 const SMALL_WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// The memtables of headers and trees grow with those of rows, at this fraction.
@@ -126,6 +127,15 @@ pub(super) fn memtable_bytes(space: Space, settings: &RocksSettings) -> usize {
     }
 }
 
+/// Size of a memtable of large values on a large volume, in bytes.
+pub(super) fn blob_memtable_bytes(settings: &RocksSettings) -> usize {
+    settings.write_buffer_bytes / BLOBS_WRITE_BUFFER_SHARE
+}
+
+pub(super) fn memtables_max(space: Space) -> u64 {
+    if space == Space::Indexes { INDEXES_MEMTABLES } else { MEMTABLES }
+}
+
 /// Options of one space of a running store. Its compactions compress the last level, which holds most rows, with Zstandard.
 pub(super) fn compacting_space_options(
     space: Space,
@@ -168,7 +178,7 @@ pub(super) fn blob_family_options(
     // Like metadata, the family has filters and no merge operator.
     let mut options =
         complete(options, Space::Meta, settings, cache, (IndexLayout::Partitioned, &TableRules::default()));
-    options.set_write_buffer_size(shape.memtable_bytes(settings.write_buffer_bytes / BLOBS_WRITE_BUFFER_SHARE));
+    options.set_write_buffer_size(shape.memtable_bytes(blob_memtable_bytes(settings)));
     options.set_target_file_size_base(KEY_FILE_BYTES);
     options.set_max_bytes_for_level_base(4 * KEY_FILE_BYTES);
     options.add_compact_on_deletion_collector_factory(0, 0, TOMBSTONE_SHARE);
@@ -216,16 +226,13 @@ fn complete(
         starling_file_index::skip_incompressible(&mut options);
     }
     options.set_write_buffer_size(memtable_bytes(space, settings));
-    options.set_max_write_buffer_number(MEMTABLES as i32);
+    options.set_max_write_buffer_number(memtables_max(space) as i32);
     // RocksDB never reaches these limits. `pressure.rs` slows writers down instead, and does not stop them.
     options.set_level_zero_slowdown_writes_trigger(1 << 20);
     options.set_level_zero_stop_writes_trigger(1 << 20);
     options.set_soft_pending_compaction_bytes_limit(usize::MAX >> 8);
     options.set_hard_pending_compaction_bytes_limit(usize::MAX >> 8);
     options.set_max_successive_merges(settings.successive_merges_max);
-    if space == Space::Indexes {
-        options.set_max_write_buffer_number(2);
-    }
     if matches!(space, Space::Indexes | Space::Trees) {
         options.add_compact_on_deletion_collector_factory(0, 0, TOMBSTONE_SHARE);
     }

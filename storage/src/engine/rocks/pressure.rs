@@ -16,12 +16,35 @@ const LEVEL_BYTES_PER_FILE: u64 = 4 << 30;
 /// Compactions have no limit from this many such bytes on.
 const LEVEL_BYTES_BEHIND: u64 = 8 << 30;
 
+/// The memtables of one column family.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Memtables {
+    /// The number of full memtables, which wait for a flush or are in a flush.
+    pub waiting: u64,
+    /// RocksDB stops all writes when so many are full.
+    pub count_max: u64,
+    /// The size at which a memtable is full, and the size of the memtable that takes the writes.
+    pub full_bytes: u64,
+    pub active_bytes: u64,
+}
+
+impl Memtables {
+    /// The room that is left before RocksDB stops writes, if the flushes are behind. A family with two memtables uses its last one
+    /// during each flush, so it is behind only once that memtable is half full.
+    pub fn last_room_bytes(self) -> Option<u64> {
+        let room_bytes = self.full_bytes.saturating_sub(self.active_bytes);
+        match self.count_max.saturating_sub(self.waiting) {
+            0 => Some(0),
+            1 => (self.waiting > 1 || room_bytes <= self.full_bytes / 2).then_some(room_bytes),
+            _ => None,
+        }
+    }
+}
+
 /// What flushes and compactions still have to do.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Backlog {
-    /// The most memtables that one space has waiting for a flush, or in a flush.
-    pub memtables: u64,
-    /// The room in the last memtable of rows, if RocksDB will stop writes when that is full.
+    /// The least [room](Memtables::last_room_bytes) of any column family whose flushes are behind.
     pub last_room_bytes: Option<u64>,
     /// The most files that one space has in level 0, without the extra files that its shape allows.
     pub flushed_files: u64,
@@ -46,7 +69,7 @@ impl Backlog {
     pub fn background_limit(self, steady: u64) -> Option<u64> {
         let pressure = self.pressure(self.flushed_files);
         let is_behind = pressure >= BEHIND
-            || self.memtables >= 2
+            || self.last_room_bytes.is_some()
             || self.level_bytes >= LEVEL_BYTES_BEHIND
             || self.has_much_garbage;
         (!is_behind).then(|| (steady as f64 * ((pressure - USUAL) / DOUBLING).exp2()) as u64)
@@ -76,7 +99,16 @@ mod tests {
         assert_eq!([0, 4, 6, 10].map(files).map(limits), [50, 50, 100, 400].map(|limit| (Some(limit), None)));
         assert_eq!([12, 14, 20, 1_000].map(files).map(limits), [256, 128, 16, 1].map(|mib| (None, Some(mib))));
         assert_eq!(limits(Backlog { tier_debt: 10.0, ..files(0) }), (None, Some(128)));
-        assert_eq!(limits(Backlog { memtables: 2, last_room_bytes: Some(5 << 20), ..files(0) }), (None, Some(5)));
+        assert_eq!(limits(Backlog { last_room_bytes: Some(5 << 20), ..files(0) }), (None, Some(5)));
+    }
+
+    #[test]
+    fn each_family_is_behind_before_its_last_memtable_is_full() {
+        let room = |(waiting, count_max, active_bytes)| {
+            Memtables { waiting, count_max, full_bytes: 100, active_bytes }.last_room_bytes()
+        };
+        assert_eq!([(1, 3, 90), (2, 3, 10), (3, 3, 0)].map(room), [None, Some(90), Some(0)]);
+        assert_eq!([(0, 2, 90), (1, 2, 10), (1, 2, 60), (2, 2, 0)].map(room), [None, None, Some(40), Some(0)]);
     }
 
     #[test]
