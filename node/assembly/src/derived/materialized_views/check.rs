@@ -1,6 +1,6 @@
 //! Looks for rows that lack their entries, and writes those entries. Only a lost disk or a lost commit log can cause that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use starling_cql_lite::protocol::error::CqlError;
@@ -172,7 +172,20 @@ fn compare(work: &mut Work<'_>, mut wanted: NewEntries, mut stored: RowFetch, tr
         });
     }
     wanted.keep_missing(&stored);
-    let missing = wanted.rows.len() as u64;
+    let now_s = stored.now_s();
+    let Some(walk) = work.upkeep.check.walks.last().filter(|_| !wanted.rows.is_empty()) else {
+        return write_missing(work, wanted, 0, truncated_at);
+    };
+    // A row may have moved since it was read, and the sweep may have removed its old entry. Such an entry was not lost.
+    work.read(batch_command(walk, &work.plan.base, now_s), ConsistencyLevel::EachQuorum, move |work, found| {
+        let needed = BTreeSet::from_iter(work.entries_of(found.partitions, now_s).rows.into_iter().map(|(at, _)| at));
+        let missing = wanted.rows.iter().filter(|(position, _)| needed.contains(position)).count();
+        write_missing(work, wanted, missing as u64, truncated_at);
+    });
+}
+
+/// Ends a batch. `missing` is the number of the entries that their rows still need.
+fn write_missing(work: &mut Work<'_>, wanted: NewEntries, missing: u64, truncated_at: Option<Position>) {
     work.write(wanted.rows, EntryLevel::Client(ConsistencyLevel::EachQuorum), move |work| {
         if missing > 0 {
             tracing::error!(view = work.name(), entries = missing, "a view lacked entries, which are written now");

@@ -68,6 +68,30 @@ fn a_slow_query_finds_a_row_that_has_moved_behind_it_after_the_sweep() {
 }
 
 #[test]
+fn the_check_does_not_report_the_entry_of_a_row_that_has_just_moved() {
+    let mut script = with_view_in(Layout { timeout_ms: Some(12_000), ..Layout::of(3) }, VIEW);
+    let move_all = |script: &mut Script, to: i32| {
+        (0..20).for_each(|p| run(script, 0, &format!("UPDATE sim.t SET k = {} WHERE p = {p}", to + p)));
+    };
+    move_all(&mut script, 0);
+    script.run_for(45_000);
+    script.intercept(|message| {
+        let is_answer_to_check = message.step == Step::Read && message.is_answer && message.to == 2;
+        if is_answer_to_check { Treatment::Hold } else { Treatment::Deliver }
+    });
+    let node = script.node(2).unwrap();
+    node.anti_entropy.verify_now(|_| true);
+    script.run_until("the check has read the rows", |script| script.held() > 0);
+    script.run_for(500);
+    move_all(&mut script, 100);
+    script.run_until("old entries are removed", |script| removed(script) > 0);
+    script.deliver_all();
+    script.release();
+    script.run_until("the verification has ended", |_| node.anti_entropy.status().verifying == 0);
+    assert_eq!(node.views.totals().entries_missing, 0);
+}
+
+#[test]
 fn expired_rows_need_no_entries() {
     let mut script = with_view(3, VIEW);
     (0..20).for_each(|p| run(&mut script, 0, &format!("INSERT INTO sim.t (p, k) VALUES ({p}, 1) USING TTL 2")));
