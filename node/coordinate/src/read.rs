@@ -2,6 +2,7 @@
 //! reads); a speculative read goes to another replica if one is slow. If the digests differ, all send their data, which
 //! is reconciled, and the replicas acknowledge their read repair before the read ends.
 
+mod mismatch;
 mod repair;
 
 use std::sync::Arc;
@@ -49,6 +50,8 @@ pub struct ReadCoordination {
     repairs: bool,
     /// Whether the first answers list only rows with something alive.
     live_only: bool,
+    /// Whether the replicas that were asked for digests have been asked for such answers too.
+    has_asked_for_live_rows: bool,
     requirement: Requirement,
     /// What the new replicas have to meet, if the range is moving and reads need both.
     new_requirement: Option<Requirement>,
@@ -149,6 +152,7 @@ impl ReadCoordination {
             fence: plan.fence,
             repairs: plan.repairs,
             live_only: plan.live_only,
+            has_asked_for_live_rows: false,
             round: Round::First,
             deadline_ms,
             command,
@@ -236,6 +240,10 @@ impl ReadCoordination {
         let ContactState::Asked { since_us } = contact.state else {
             return None;
         };
+        if self.has_asked_for_live_rows && matches!(answer, ReplicaResponse::Digest(_)) {
+            // A late or repeated answer to the earlier request.
+            return None;
+        }
         let replica = contact.replica;
         let reason = if let ReplicaResponse::Failed(reason) = &answer { Some(*reason) } else { None };
         let is_first = matches!(self.round, Round::First);
@@ -344,10 +352,7 @@ impl ReadCoordination {
             if let Some(result) = self.agreed() {
                 return Some(Ok(result));
             }
-            let is_partial = |received: &Received| !matches!(received, Received::Data(_));
-            if self.contacts.iter().any(|c| matches!(&c.state, ContactState::Replied(received) if is_partial(received)))
-            {
-                self.ask_all_for_data(now, orders);
+            if self.ask_for_more(now, orders) {
                 return None;
             }
         }
@@ -392,30 +397,6 @@ impl ReadCoordination {
             }
             _ => unreachable!("the replica at this place has sent data"),
         }
-    }
-
-    /// Asks the replicas that have not sent all their data for it. Data that has arrived already still counts.
-    fn ask_all_for_data(&mut self, now: Instant, orders: &mut Vec<Order>) {
-        self.mismatched = true;
-        self.round = Round::Data;
-        self.begin_tally();
-        let mut ask = Vec::new();
-        for contact in &mut self.contacts {
-            match contact.state {
-                ContactState::Replied(Received::Data(_)) => {
-                    self.tally.contacted(&contact.replica);
-                    self.tally.succeeded(&contact.replica);
-                }
-                ContactState::Failed => {}
-                _ => {
-                    self.tally.contacted(&contact.replica);
-                    contact.state = ContactState::Asked { since_us: now.us };
-                    contact.digest_only = false;
-                    ask.push(contact.replica.host);
-                }
-            }
-        }
-        orders.extend(ask.into_iter().map(|host| self.order(host, false)));
     }
 
     /// Time at which the read ends with a timeout, in monotonic milliseconds.

@@ -7,12 +7,19 @@ use starling_model::stub::HashForm;
 #[derive(Debug)]
 pub(super) enum Received {
     Data(PackedRead),
-    /// Data without the dead rows. It can be returned to the client, but not be merged with other responses.
+    /// Data without the dead rows. It can be merged only with responses that have the same dead rows.
     LiveData(PackedRead),
     Digest(u128),
 }
 
 impl Received {
+    pub fn data(&self) -> Option<&PackedRead> {
+        match self {
+            Received::Data(read) | Received::LiveData(read) => Some(read),
+            Received::Digest(_) => None,
+        }
+    }
+
     fn digest(&self, form: HashForm) -> u128 {
         match self {
             Received::Data(read) | Received::LiveData(read) => read.digest(form),

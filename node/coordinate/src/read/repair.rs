@@ -44,10 +44,12 @@ impl ReadCoordination {
         let mut answers = Vec::new();
         for (place, contact) in self.contacts.iter_mut().enumerate() {
             match std::mem::replace(&mut contact.state, ContactState::Failed) {
-                ContactState::Replied(Received::Data(read)) => answers.push((place, read.into_result())),
+                ContactState::Replied(Received::Data(read) | Received::LiveData(read)) => {
+                    answers.push((place, read.into_result()))
+                }
                 // It may take a repair in the place of one that answered and is away now.
                 ContactState::Asked { .. } | ContactState::Behind { .. } => self.spares.push(contact.replica),
-                ContactState::Replied(Received::LiveData(_) | Received::Digest(_)) | ContactState::Failed => {}
+                ContactState::Replied(Received::Digest(_)) | ContactState::Failed => {}
             }
         }
         let whole: Vec<usize> = answers.iter().map(|(place, _)| *place).collect();

@@ -7,6 +7,7 @@ mod busy;
 mod bytes;
 mod candidates;
 mod counters;
+mod dead_rows;
 mod hints;
 mod latencies;
 mod layout;
