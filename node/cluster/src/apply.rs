@@ -123,11 +123,11 @@ impl Metadata {
     }
 
     fn change_schema(&mut self, delta: &SchemaDelta) -> Applied {
-        let before = self.schema.fingerprint();
-        self.schema = delta.apply(&self.schema).map_err(NotApplicable::Schema)?;
-        if self.schema.fingerprint() != before {
+        let changed = delta.apply(&self.schema).map_err(NotApplicable::Schema)?;
+        if !changed.has_fingerprint_of(&self.schema) {
             self.schema_position = self.position;
         }
+        self.schema = changed;
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! Fingerprint of a schema: a hash that is equal on all nodes with the same schema.
 
+use std::sync::Arc;
+
 use uuid::Uuid;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -12,9 +14,27 @@ impl Schema {
     pub fn fingerprint(&self) -> Uuid {
         let mut hasher = Fingerprint(Xxh3::new());
         for keyspace in self.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
-            hasher.keyspace(keyspace);
+            hasher.keyspace(keyspace, |_| true);
         }
         uuid::Builder::from_custom_bytes(hasher.0.digest128().to_be_bytes()).into_uuid()
+    }
+
+    /// Whether two schemas have the same [fingerprint](Schema::fingerprint). It hashes only the tables that they do not share.
+    #[doc(hidden)]
+    pub fn has_fingerprint_of(&self, other: &Schema) -> bool {
+        let [own, others] = [self, other]
+            .map(|schema| Vec::from_iter(schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual)));
+        let unshared = |keyspace: &Keyspace, other: &Keyspace| {
+            let mut hasher = Fingerprint(Xxh3::new());
+            hasher
+                .keyspace(keyspace, |table| other.tables.get(&table.name).is_none_or(|same| !Arc::ptr_eq(same, table)));
+            hasher.0.digest128()
+        };
+        let is_same = |(one, other): (&Arc<Keyspace>, &Arc<Keyspace>)| {
+            Arc::ptr_eq(one, other)
+                || one.tables.len() == other.tables.len() && unshared(one, other) == unshared(other, one)
+        };
+        own.len() == others.len() && own.into_iter().zip(others).all(is_same)
     }
 }
 
@@ -31,7 +51,7 @@ impl Fingerprint {
         self.0.update(text.as_bytes());
     }
 
-    fn keyspace(&mut self, keyspace: &Keyspace) {
+    fn keyspace(&mut self, keyspace: &Keyspace, is_hashed: impl Fn(&Arc<Table>) -> bool) {
         self.text(&keyspace.name);
         let replication = keyspace.replication.options();
         self.number(replication.len() as u64);
@@ -41,7 +61,7 @@ impl Fingerprint {
         }
         self.number(u64::from(keyspace.durable_writes));
         self.number(keyspace.tables.len() as u64);
-        for table in keyspace.tables.values() {
+        for table in keyspace.tables.values().filter(|table| is_hashed(table)) {
             self.table(table);
         }
         // The types have no count before them, so that a schema without types keeps its fingerprint.

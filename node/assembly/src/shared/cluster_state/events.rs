@@ -58,6 +58,18 @@ fn views_of(keyspace: &Keyspace) -> BTreeMap<String, Arc<Table>> {
     keyspace.view_tables().map(|table| (table.name.clone(), Arc::new(table))).collect()
 }
 
+/// The entries of a map that the other map does not share. A log entry leaves nearly all keyspaces and tables shared.
+fn unshared<'a, T>(
+    map: &'a BTreeMap<String, Arc<T>>,
+    other: Option<&'a BTreeMap<String, Arc<T>>>,
+) -> impl Iterator<Item = (&'a String, &'a Arc<T>)> {
+    let mut others = other.into_iter().flatten().peekable();
+    map.iter().filter(move |(name, value)| {
+        while others.next_if(|(other, same)| !Arc::ptr_eq(same, value) && other < name).is_some() {}
+        others.next_if(|(_, same)| Arc::ptr_eq(same, value)).is_none()
+    })
+}
+
 fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(SchemaChange)) {
     let change = |change_type, keyspace: &str, table: Option<&str>| SchemaChange {
         change_type,
@@ -69,7 +81,7 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
         target: ChangeTarget::Type,
         ..change(change_type, keyspace, Some(name))
     };
-    for (name, keyspace) in after {
+    for (name, keyspace) in unshared(after, Some(before)) {
         let old = before.get(name);
         match old {
             None => tell(change(ChangeType::Created, name, None)),
@@ -88,7 +100,7 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
             }
         }
         let (old_views, views) = (old.map(|old| views_of(old)).unwrap_or_default(), views_of(keyspace));
-        for (table, definition) in keyspace.tables.iter().chain(&views) {
+        for (table, definition) in unshared(&keyspace.tables, old.map(|old| &old.tables)).chain(&views) {
             match old.and_then(|old| old.tables.get(table)).or(old_views.get(table)) {
                 None => tell(change(ChangeType::Created, name, Some(table))),
                 Some(old) if old.uuid != definition.uuid => {
@@ -108,11 +120,11 @@ fn schema_changes(before: &Keyspaces, after: &Keyspaces, tell: &mut dyn FnMut(Sc
             }
         }
     }
-    for (name, keyspace) in before {
+    for (name, keyspace) in unshared(before, Some(after)) {
         let kept = after.get(name);
         for table in views_of(keyspace)
             .keys()
-            .chain(keyspace.tables.keys())
+            .chain(unshared(&keyspace.tables, kept.map(|kept| &kept.tables)).map(|(table, _)| table))
             .filter(|table| kept.is_none_or(|k| !k.has_table_or_view(table)))
         {
             tell(change(ChangeType::Dropped, name, Some(table)));

@@ -16,7 +16,9 @@ fn the_version_tells_contents_apart() {
         "ALTER TABLE t1 DROP b",
         "ALTER KEYSPACE ks WITH durable_writes = false",
     ]) {
+        let before = session.schema.clone();
         session.run(cql);
+        assert!(!session.schema.has_fingerprint_of(&before) && !before.has_fingerprint_of(&session.schema), "{cql}");
         versions.push(session.schema.fingerprint());
     }
     let count = versions.len();
@@ -24,9 +26,10 @@ fn the_version_tells_contents_apart() {
     versions.dedup();
     assert_eq!(versions.len(), count);
     assert_eq!(with_system(&session.schema).fingerprint(), session.schema.fingerprint());
-    let before = session.schema.fingerprint();
+    let before = session.schema.clone();
     session.run("TRUNCATE t1");
-    assert_eq!(session.schema.fingerprint(), before);
+    assert_eq!(session.schema.fingerprint(), before.fingerprint());
+    assert!(with_system(&session.schema).has_fingerprint_of(&before));
 }
 
 #[test]
