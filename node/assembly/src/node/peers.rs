@@ -1,6 +1,7 @@
 //! Exchanges the [troubles](crate::shared::troubles) of nodes and the key for paging states by gossip.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_cluster::Cluster;
@@ -14,10 +15,17 @@ use crate::shared::troubles::{LINGER_US, Trouble};
 
 /// Maximum number of silent nodes that a node gossips, and of nodes that a description names.
 const NAMED_MAX: usize = 8;
+/// Each member lengthens the time between two reads of all members' values by this much, in microseconds. So the cost does not grow
+/// with the cluster, and a small cluster reads them at every tick.
+const READ_PAUSE_US: u64 = 5_000;
 
 /// Each node's gossip generation, and the monotonic time until which the node counts as restarted, in microseconds.
 #[derive(Default)]
-pub(super) struct Generations(Mutex<BTreeMap<HostId, (u64, u64)>>);
+pub(super) struct Generations {
+    by_host: Mutex<BTreeMap<HostId, (u64, u64)>>,
+    /// The monotonic time at which the values of the other nodes are read next, in microseconds.
+    next_read_us: AtomicU64,
+}
 
 /// A node that holds up the background work which needs it.
 #[derive(Clone, Debug)]
@@ -85,7 +93,11 @@ impl Node {
         let mut gossip = self.epoch_log.cluster.lock();
         gossip.publish_value(StateKey::TROUBLES, &own);
         context.paging_key.own().iter().for_each(|key| gossip.publish_value(StateKey::PAGING_KEY, key));
-        let Some(cluster) = self.cluster_state() else { return };
+        let next_read_us = &self.generations.next_read_us;
+        let Some(cluster) = self.cluster_state().filter(|_| now_us >= next_read_us.load(Ordering::Relaxed)) else {
+            return;
+        };
+        next_read_us.store(now_us + READ_PAUSE_US * cluster.metadata.members.len() as u64, Ordering::Relaxed);
         let members = cluster.metadata.members.iter().map(|member| member.host_id);
         let heard = members.filter(|host| gossip.gossiped_position(*host).is_some());
         context.paging_key.follow(heard.map(|host| gossip.gossiped_value(host, StateKey::PAGING_KEY)), now_us);
@@ -106,7 +118,7 @@ impl Node {
         silent: &[HostId],
         now_us: u64,
     ) -> BTreeMap<HostId, Trouble> {
-        let (mut troubles, mut generations) = (BTreeMap::new(), self.generations.0.lock());
+        let (mut troubles, mut generations) = (BTreeMap::new(), self.generations.by_host.lock());
         generations.retain(|host, _| cluster.topology().index_of(*host).is_some());
         for (index, host) in (0..).zip(cluster.topology().members().iter().map(|member| member.host_id)) {
             if let Some(generation) = gossip.gossiped_generation(host).filter(|generation| *generation > 0) {

@@ -63,12 +63,13 @@ impl Election {
     pub fn choose(&self) -> Time {
         let (held, own) = (Reading::exact(self.held.lead_us), Reading::exact(self.own_us));
         let votes = |time: &Reading| self.showing(*time).count();
-        // Of equal maxima the last one wins, so the held time stays in a tie.
-        let commonest = self.clocks.iter().map(|(clock, _)| *clock).chain([held]).max_by_key(votes).unwrap_or(held);
         let has_majority = self.held.support == Support::Majority;
         if has_majority && self.is_shown_by_a_datacenter(held) {
             return self.follow(held, Support::Majority);
         }
+        // This compares every clock with every other clock, so it comes after the usual case.
+        // Of equal maxima the last one wins, so the held time stays in a tie.
+        let commonest = self.clocks.iter().map(|(clock, _)| *clock).chain([held]).max_by_key(votes).unwrap_or(held);
         if 2 * votes(&commonest) > self.members {
             return self.follow(commonest, Support::Majority);
         }
