@@ -137,6 +137,18 @@ pub enum Flaw {
     /// A large proposal stays in the Paxos state, so each serial read carries it.
     #[doc(hidden)]
     LargeProposalStays,
+    /// The cache of journal hashes leaves out deleted and streamed ranges.
+    #[doc(hidden)]
+    HashCacheOmitsRanges,
+    /// A replica calls a table idle in a survey although its own journal has grown.
+    #[doc(hidden)]
+    SurveyIgnoresOwnWrites,
+    /// A survey does not compare the sync points or the sums of the two replicas.
+    #[doc(hidden)]
+    SurveyTrustsInitiator,
+    /// A sync point is not turned round when the other replica becomes the initiator.
+    #[doc(hidden)]
+    SyncPointKeepsItsOrder,
 }
 
 #[cfg(feature = "planted")]

@@ -296,6 +296,7 @@ fn every_limit_is_watched() {
     let watched: Vec<&str> = names.split('|').collect();
     let others: Vec<&str> = BOUNDED.iter().filter(|name| !watched.contains(*name)).copied().collect();
     let may_be_full = [
+        "anti_entropy_journal_cache_bytes",
         "dead_runs_bytes",
         "disk_read_threads_busy",
         "engine_block_cache_bytes",

@@ -8,6 +8,7 @@ mod dashboard;
 mod generated;
 mod page;
 mod parser;
+mod tables;
 
 use std::net::Ipv4Addr;
 

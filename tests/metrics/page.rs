@@ -15,6 +15,7 @@ pub const BOUNDED: &[&str] = &[
     "transaction_waiters",
     "transactions_queued",
     "admin_calls_waiting",
+    "anti_entropy_journal_cache_bytes",
     "audit_events_waiting",
     "changes_waiting",
     "commit_queue_bytes",

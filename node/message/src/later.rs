@@ -5,8 +5,9 @@
 //! The response has the status 0, and its body is the message as a record.
 
 use serde::{Deserialize, Serialize};
-use starling_format::{FormatError, FormatVersion, record};
+use starling_format::{FormatError, FormatVersion, VariantSince, record};
 
+use crate::repair::RepairMessage;
 use crate::workload::NodeLoad;
 use crate::{AdminMessage, Lane, Payload, PeerMessage};
 
@@ -21,12 +22,16 @@ pub enum LaterMessage {
     Load(NodeLoad),
     /// The requests that the sender has admitted: the key of each rate limit, and how many nanoseconds of its allowance they have used.
     Charges(Vec<(u64, u64)>),
+    /// Repair of many tables at once.
+    #[serde(with = "VariantSince::<9>")]
+    Repair(RepairMessage),
 }
 
 impl LaterMessage {
     fn lane(&self) -> Lane {
         match self {
             LaterMessage::Load(_) | LaterMessage::Charges(_) => Lane::Control,
+            LaterMessage::Repair(_) => Lane::Bulk,
         }
     }
 

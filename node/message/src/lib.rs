@@ -6,6 +6,8 @@ mod after_snapshot;
 pub mod attempt;
 mod inbox;
 mod later;
+#[doc(hidden)]
+pub mod repair;
 mod trace;
 mod transaction;
 #[doc(hidden)]

@@ -370,6 +370,9 @@ settings! {
 
     /// Whether streaming, restores, repair, index builds and compactions [slow down](membership.md#the-speed-of-streaming) while requests wait.
     background_work_yields: bool = true, scope Node;
+
+    /// How many tables have metrics of their own. The busiest tables are chosen.
+    metrics_tables_max: u32 = 500, scope Node;
 }
 
 settings! {

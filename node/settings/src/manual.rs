@@ -36,7 +36,7 @@ const SECTIONS: [(&str, &str); 9] = [
     ("Memory", "memory block_cache row_cache memtable prepared"),
     ("Timeouts and limits of requests", "native_transport read_ range_ write_ max_mutation batch unlogged"),
     ("Hints, repair and streaming", "hinted max_hint background anti_entropy streaming scrub"),
-    ("Diagnosis", "slow tombstone partition_size otlp log_format"),
+    ("Diagnosis", "slow tombstone partition_size otlp log_format metrics"),
 ];
 
 const GUARDRAILS_HEAD: &str = "

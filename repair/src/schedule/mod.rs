@@ -1,7 +1,9 @@
 //! Schedules repair sessions: decides which table is repaired with which replica next. Times are monotonic
 //! microseconds.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use starling_ring::HostId;
 use starling_storage::model::TableRef;
@@ -50,6 +52,52 @@ impl PairSchedule {
     fn is_awaited(&self) -> bool {
         self.asked_us > 0 && self.in_sync_us < Some(self.asked_us as i64)
     }
+
+    fn turn(&self, table: TableRef) -> Turn {
+        (self.due_us, self.in_sync_us, table)
+    }
+
+    /// For how long the pair has been waiting for its session.
+    fn waited_us(&self, now_us: u64) -> u64 {
+        now_us.saturating_sub(if self.is_awaited() { self.asked_us } else { self.due_us })
+    }
+
+    fn request(&mut self, now_us: u64, as_of_us: u64, slack_us: u64) {
+        let is_known = self.asked_us > 0 && self.asked_us + slack_us >= as_of_us;
+        let as_of_us = if is_known { as_of_us.min(self.asked_us) } else { as_of_us };
+        if self.in_sync_us < Some(as_of_us as i64) {
+            let asked_us = self.asked_us.max(as_of_us);
+            *self = PairSchedule { due_us: self.due_us.min(now_us), asked_us, failures: 0, ..*self };
+        }
+    }
+}
+
+/// A pair's place in the order of sessions: when it is due, when it was last in sync, and its table.
+type Turn = (u64, Option<i64>, TableRef);
+
+/// The pairs that a change of the schedule looks at. A node can have 100,000 pairs, so a change for one table must not walk them all.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub enum Among {
+    All,
+    Table(TableRef),
+    Pair(Pair),
+}
+
+impl Among {
+    /// The first pair that may be among them, and whether a later pair still is.
+    fn bounds(self) -> (Bound<Pair>, impl Fn(&Pair) -> bool) {
+        let first = match self {
+            Among::All => Bound::Unbounded,
+            Among::Table(table) => Bound::Included(Pair { table, peer: HostId(Default::default()) }),
+            Among::Pair(pair) => Bound::Included(pair),
+        };
+        (first, move |other: &Pair| match self {
+            Among::All => true,
+            Among::Table(table) => other.table == table,
+            Among::Pair(pair) => *other == pair,
+        })
+    }
 }
 
 /// The outcome of a repair session.
@@ -70,12 +118,29 @@ pub enum ComparisonOutcome {
 pub struct ComparisonSchedule {
     settings: ScheduleSettings,
     entries: BTreeMap<Pair, PairSchedule>,
+    /// The turns of all entries, by peer.
+    turns: BTreeMap<HostId, BTreeSet<Turn>>,
 }
 
 impl ComparisonSchedule {
     /// An empty schedule.
     pub fn new(settings: ScheduleSettings) -> Self {
-        ComparisonSchedule { settings, entries: BTreeMap::new() }
+        ComparisonSchedule { settings, entries: BTreeMap::new(), turns: BTreeMap::new() }
+    }
+
+    /// Changes the selected entries, and keeps their turns up to date.
+    fn change(&mut self, among: Among, which: impl Fn(&Pair) -> bool, change: impl Fn(&mut PairSchedule)) {
+        let (first, is_among) = among.bounds();
+        let entries = self.entries.range_mut((first, Bound::Unbounded)).take_while(|(pair, _)| is_among(pair));
+        for (pair, entry) in entries.filter(|(pair, _)| which(pair)) {
+            let before = entry.turn(pair.table);
+            change(entry);
+            if entry.turn(pair.table) != before {
+                let turns = self.turns.entry(pair.peer).or_default();
+                turns.remove(&before);
+                turns.insert(entry.turn(pair.table));
+            }
+        }
     }
 
     /// Changes the interval. No session is then due later than one new interval from now.
@@ -89,22 +154,31 @@ impl ComparisonSchedule {
     /// Replaces the set of pairs. For a new pair, `age_us` returns how long ago it was last in sync. The pair is due
     /// when that age reaches the interval, or at once if the age is unknown.
     pub fn set_pairs(&mut self, now_us: u64, pairs: &[Pair], mut age_us: impl FnMut(Pair) -> Option<u64>) {
-        let known = std::mem::take(&mut self.entries);
-        for pair in pairs {
-            let entry = known.get(pair).copied().unwrap_or_else(|| {
-                let age_us = age_us(*pair);
-                let left_us = age_us.map_or(0, |age_us| self.settings.interval_us.saturating_sub(age_us));
-                let in_sync_us = age_us.map(|age_us| (now_us as i64).saturating_sub_unsigned(age_us));
-                PairSchedule {
-                    due_us: now_us + left_us,
-                    asked_us: 0,
-                    as_of_us: None,
-                    early: None,
-                    failures: 0,
-                    in_sync_us,
-                }
-            });
-            self.entries.insert(*pair, entry);
+        let wanted = BTreeSet::from_iter(pairs);
+        let removed = Vec::from_iter(self.entries.keys().copied().filter(|pair| !wanted.contains(pair)));
+        removed.into_iter().for_each(|pair| self.remove_pair(pair));
+        pairs.iter().for_each(|pair| self.add_pair(now_us, *pair, || age_us(*pair)));
+    }
+
+    /// Adds a pair unless it is known. See [`ComparisonSchedule::set_pairs`].
+    #[doc(hidden)]
+    pub fn add_pair(&mut self, now_us: u64, pair: Pair, age_us: impl FnOnce() -> Option<u64>) {
+        let Entry::Vacant(place) = self.entries.entry(pair) else { return };
+        let age_us = age_us();
+        let due_us = now_us + age_us.map_or(0, |age_us| self.settings.interval_us.saturating_sub(age_us));
+        let in_sync_us = age_us.map(|age_us| (now_us as i64).saturating_sub_unsigned(age_us));
+        let entry =
+            place.insert(PairSchedule { due_us, asked_us: 0, as_of_us: None, early: None, failures: 0, in_sync_us });
+        self.turns.entry(pair.peer).or_default().insert(entry.turn(pair.table));
+    }
+
+    #[doc(hidden)]
+    pub fn remove_pair(&mut self, pair: Pair) {
+        if let Some((entry, turns)) = self.entries.remove(&pair).zip(self.turns.get_mut(&pair.peer)) {
+            turns.remove(&entry.turn(pair.table));
+            if turns.is_empty() {
+                self.turns.remove(&pair.peer);
+            }
         }
     }
 
@@ -112,15 +186,45 @@ impl ComparisonSchedule {
     /// longest comes first; on a tie, the pair that was in sync longest ago. `is_eligible` says whether a pair can be
     /// repaired now; it also gets the time for which the pair has been waiting.
     pub fn next(&self, now_us: u64, is_eligible: impl Fn(&Pair, u64) -> bool) -> Option<(Pair, u64)> {
-        let waits_us = |entry: &PairSchedule| {
-            now_us.saturating_sub(if entry.is_awaited() { entry.asked_us } else { entry.due_us })
-        };
-        let due =
-            self.entries.iter().filter(|(pair, entry)| entry.due_us <= now_us && is_eligible(pair, waits_us(entry)));
-        due.min_by_key(|(_, entry)| (entry.due_us, entry.in_sync_us)).map(|(pair, entry)| {
+        self.next_with(now_us, |_| true, is_eligible)
+    }
+
+    /// Like [`ComparisonSchedule::next`], without a look at the pairs of the peers that `is_peer_eligible` rejects.
+    #[doc(hidden)]
+    pub fn next_with(
+        &self,
+        now_us: u64,
+        is_peer_eligible: impl Fn(HostId) -> bool,
+        is_eligible: impl Fn(&Pair, u64) -> bool,
+    ) -> Option<(Pair, u64)> {
+        let is_due = |turns: &BTreeSet<Turn>| turns.first().is_some_and(|(due_us, ..)| *due_us <= now_us);
+        let peers = self.turns.iter().filter(|(peer, turns)| is_due(turns) && is_peer_eligible(**peer));
+        let firsts = peers.filter_map(|(peer, _)| {
+            self.due_until(*peer, now_us).find(|(pair, entry)| is_eligible(pair, entry.waited_us(now_us)))
+        });
+        firsts.min_by_key(|(pair, entry)| entry.turn(pair.table)).map(|(pair, entry)| {
             let fresh_us = entry.due_us.max(entry.asked_us);
-            (*pair, entry.as_of_us.filter(|as_of_us| *as_of_us >= entry.asked_us).unwrap_or(fresh_us))
+            (pair, entry.as_of_us.filter(|as_of_us| *as_of_us >= entry.asked_us).unwrap_or(fresh_us))
         })
+    }
+
+    fn due_until(&self, peer: HostId, until_us: u64) -> impl Iterator<Item = (Pair, &PairSchedule)> {
+        let turns = self.turns.get(&peer).into_iter().flatten().take_while(move |(due_us, ..)| *due_us <= until_us);
+        turns.map(move |&(.., table)| (Pair { table, peer }, &self.entries[&Pair { table, peer }]))
+    }
+
+    /// A peer's eligible tables that are due within half an interval, in their order, each with whether it is due now. A survey takes
+    /// them together, so that they stay together.
+    #[doc(hidden)]
+    pub fn upcoming(
+        &self,
+        now_us: u64,
+        peer: HostId,
+        is_eligible: impl Fn(&Pair, u64) -> bool,
+    ) -> impl Iterator<Item = (TableRef, bool)> {
+        let upcoming = self.due_until(peer, now_us + self.settings.interval_us / 2);
+        let eligible = upcoming.filter(move |(pair, entry)| is_eligible(pair, entry.waited_us(now_us)));
+        eligible.map(move |(pair, entry)| (pair.table, entry.due_us <= now_us))
     }
 
     /// Requests sessions that cover the writes up to `as_of_us`, for the pairs that `which` selects.
@@ -131,36 +235,45 @@ impl ComparisonSchedule {
     /// Handles a repeated request, whose first copy may have been lost. A known request from up to `slack_us` before
     /// `as_of_us` counts as that first copy. Pairs that were repaired since then are not repaired again.
     pub fn request_again(&mut self, now_us: u64, as_of_us: u64, slack_us: u64, which: impl Fn(&Pair) -> bool) {
-        for (_, entry) in self.entries.iter_mut().filter(|(pair, _)| which(pair)) {
-            let is_known = entry.asked_us > 0 && entry.asked_us + slack_us >= as_of_us;
-            let as_of_us = if is_known { as_of_us.min(entry.asked_us) } else { as_of_us };
-            if entry.in_sync_us < Some(as_of_us as i64) {
-                let asked_us = entry.asked_us.max(as_of_us);
-                *entry = PairSchedule { due_us: entry.due_us.min(now_us), asked_us, failures: 0, ..*entry };
-            }
-        }
+        self.request_among(Among::All, (now_us, as_of_us, slack_us), which);
+    }
+
+    /// Like [`ComparisonSchedule::request_again`], for some of the pairs.
+    #[doc(hidden)]
+    pub fn request_among(
+        &mut self,
+        among: Among,
+        (now_us, as_of_us, slack_us): (u64, u64, u64),
+        which: impl Fn(&Pair) -> bool,
+    ) {
+        self.change(among, which, |entry| entry.request(now_us, as_of_us, slack_us));
     }
 
     /// Like [`ComparisonSchedule::request`], but does nothing if an earlier request for the pair is still unfulfilled.
     pub fn request_unless_awaited(&mut self, now_us: u64, as_of_us: u64, pair: Pair) {
         if self.entries.get(&pair).is_some_and(|entry| !entry.is_awaited()) {
-            self.request(now_us, as_of_us, |other| *other == pair);
+            self.request_among(Among::Pair(pair), (now_us, as_of_us, 0), |_| true);
         }
     }
 
     /// Makes sessions due within the interval divided by `divisor`.
     pub fn bring_forward(&mut self, now_us: u64, divisor: u64, which: impl Fn(&Pair) -> bool) {
+        self.bring_forward_among(Among::All, now_us, divisor, which);
+    }
+
+    /// Like [`ComparisonSchedule::bring_forward`], for some of the pairs.
+    #[doc(hidden)]
+    pub fn bring_forward_among(&mut self, among: Among, now_us: u64, divisor: u64, which: impl Fn(&Pair) -> bool) {
         let due_us = now_us + self.settings.interval_us / divisor.max(1);
-        for (_, entry) in self.entries.iter_mut().filter(|(pair, _)| which(pair)) {
-            entry.due_us = entry.due_us.min(due_us);
-            entry.early = Some((now_us, due_us));
-        }
+        self.change(among, which, |entry| {
+            (entry.due_us, entry.early) = (entry.due_us.min(due_us), Some((now_us, due_us)))
+        });
     }
 
     /// Records the end of a session that covered the writes up to `since_us`, and schedules the pair's next session.
     pub fn ended(&mut self, now_us: u64, pair: Pair, since_us: u64, outcome: ComparisonOutcome) {
         let ScheduleSettings { interval_us, retry_us } = self.settings;
-        if let Some(entry) = self.entries.get_mut(&pair) {
+        let end = |entry: &mut PairSchedule| {
             let is_in_sync = outcome == ComparisonOutcome::Equal;
             entry.as_of_us = (outcome == ComparisonOutcome::NotReady).then_some(since_us);
             entry.failures = if is_in_sync { 0 } else { (entry.failures + 1).min(32) };
@@ -178,147 +291,22 @@ impl ComparisonSchedule {
                 entry.early = entry.early.filter(|(raised_us, _)| *raised_us > since_us);
                 entry.due_us = entry.early.map_or(entry.due_us, |(_, until_us)| entry.due_us.min(until_us));
             }
-        }
+        };
+        self.change(Among::Pair(pair), |_| true, end);
     }
 
     /// Records that a pair's session has paused. Its next session is due after the sessions that are due already.
     pub fn paused(&mut self, now_us: u64, pair: Pair) {
-        if let Some(entry) = self.entries.get_mut(&pair) {
-            (entry.due_us, entry.as_of_us, entry.failures) = (now_us, None, 0);
-        }
+        let pause = |entry: &mut PairSchedule| (entry.due_us, entry.as_of_us, entry.failures) = (now_us, None, 0);
+        self.change(Among::Pair(pair), |_| true, pause);
     }
 
     /// The number of all pairs, and the number of eligible pairs that are due.
     pub fn count(&self, now_us: u64, is_eligible: impl Fn(&Pair) -> bool) -> (usize, usize) {
-        let due = self.entries.iter().filter(|(pair, entry)| entry.due_us <= now_us && is_eligible(pair));
-        (self.entries.len(), due.count())
+        let due = self.turns.keys().flat_map(|peer| self.due_until(*peer, now_us));
+        (self.entries.len(), due.filter(|(pair, _)| is_eligible(pair)).count())
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use starling_storage::model::TableId;
-    use uuid::Uuid;
-
-    use super::*;
-
-    const SETTINGS: ScheduleSettings = ScheduleSettings { interval_us: 1_000, retry_us: 10 };
-
-    fn pair(table: u32, peer: u128) -> Pair {
-        Pair { table: TableRef { id: TableId(table), incarnation: 1 }, peer: HostId(Uuid::from_u128(peer)) }
-    }
-
-    #[test]
-    fn pairs_take_turns_and_requests_come_first() {
-        let mut schedule = ComparisonSchedule::new(SETTINGS);
-        let pairs = [pair(1, 1), pair(1, 2), pair(2, 1)];
-        schedule.set_pairs(5_000, &pairs, |pair| (pair.table.id.0 == 1).then_some(400));
-        assert_eq!(schedule.next(5_000, |_, _| true), Some((pairs[2], 5_000)), "this pair has never been in sync");
-        schedule.ended(5_000, pairs[2], 5_000, ComparisonOutcome::Equal);
-        assert_eq!(schedule.next(5_000, |_, _| true), None);
-        assert_eq!(schedule.next(5_600, |_, _| true).map(|(pair, _)| pair), Some(pairs[0]));
-        assert_eq!(schedule.next(5_600, |pair, _| pair.peer != pairs[0].peer).map(|(pair, _)| pair), Some(pairs[1]));
-        schedule.request(5_100, 5_100, |pair| *pair == pairs[2]);
-        assert_eq!(schedule.next(5_100, |_, _| true), Some((pairs[2], 5_100)));
-        schedule.request(5_101, 5_101, |pair| *pair == pairs[2]);
-        schedule.ended(5_102, pairs[2], 5_100, ComparisonOutcome::Equal);
-        assert_eq!(schedule.next(5_102, |_, _| true), Some((pairs[2], 5_102)), "requested during the session");
-        schedule.ended(5_102, pairs[2], 5_102, ComparisonOutcome::Equal);
-        schedule.bring_forward(5_600, 10, |pair| *pair == pairs[2]);
-        assert_eq!(schedule.next(5_699, |pair, _| *pair == pairs[2]), None);
-        assert_eq!(schedule.next(5_700, |pair, _| *pair == pairs[2]), Some((pairs[2], 5_700)), "brought forward");
-        schedule.bring_forward(5_710, 10, |pair| *pair == pairs[2]);
-        schedule.ended(5_720, pairs[2], 5_700, ComparisonOutcome::Equal);
-        assert_eq!(
-            schedule.next(5_810, |pair, _| *pair == pairs[2]),
-            Some((pairs[2], 5_810)),
-            "brought forward mid-session"
-        );
-        schedule.set_pairs(5_100, &pairs[..1], |_| None);
-        assert_eq!(schedule.count(5_700, |_| true), (1, 1), "removed pairs are not scheduled");
-    }
-
-    #[test]
-    fn a_repeated_request_is_not_executed_twice() {
-        let mut schedule = ComparisonSchedule::new(SETTINGS);
-        let pairs = [pair(1, 1), pair(2, 1)];
-        schedule.set_pairs(0, &pairs, |_| None);
-        schedule.request(100, 100, |_| true);
-        schedule.ended(150, pairs[0], 100, ComparisonOutcome::Equal);
-        schedule.ended(150, pairs[1], 100, ComparisonOutcome::NotReady);
-        schedule.request_again(155, 103, 5, |_| true);
-        assert_eq!(schedule.next(155, |_, _| true), Some((pairs[1], 100)), "due at once, as of the first request");
-        assert_eq!(schedule.next(155, |_, due_us| due_us < 55), None, "the wait counts from the first request");
-        schedule.ended(160, pairs[1], 100, ComparisonOutcome::Equal);
-        assert_eq!(schedule.count(1_000, |_| true), (2, 0));
-        schedule.request_again(1_000, 106, 5, |_| true);
-        assert_eq!(schedule.count(1_000, |_| true), (2, 2), "the first request was lost");
-        pairs.iter().for_each(|pair| schedule.ended(1_000, *pair, 1_000, ComparisonOutcome::Equal));
-        // Any other failure may be caused by later writes, so the retry covers those writes too.
-        schedule.ended(2_000, pairs[1], 1_500, ComparisonOutcome::Failed);
-        assert_eq!(schedule.next(2_010, |pair, _| *pair == pairs[1]), Some((pairs[1], 2_010)));
-    }
-
-    /// A replica comes back and is repaired at time 100. A request at time 103 is lost, and its repetition looks like a
-    /// repetition of the request at 100.
-    #[test]
-    fn session_from_just_before_a_request_does_not_fulfil_it() {
-        let (mut schedule, pair) = (ComparisonSchedule::new(SETTINGS), pair(1, 1));
-        schedule.set_pairs(100, &[pair], |_| None);
-        schedule.request(100, 100, |_| true);
-        schedule.ended(110, pair, 100, ComparisonOutcome::NotReady);
-        schedule.request_unless_awaited(120, 103, pair);
-        assert_eq!(schedule.next(120, |_, _| true), Some((pair, 100)), "hashing does not restart");
-        schedule.ended(130, pair, 100, ComparisonOutcome::Equal);
-        schedule.request_unless_awaited(140, 103, pair);
-        assert_eq!(schedule.next(140, |_, _| true), Some((pair, 140)));
-        schedule.ended(150, pair, 140, ComparisonOutcome::Equal);
-        schedule.request_unless_awaited(160, 104, pair);
-        assert_eq!(schedule.next(160, |_, _| true), None, "one session is enough");
-    }
-
-    /// After a restart all pairs are due at once. The same pair must not come last every time.
-    #[test]
-    fn pair_with_the_oldest_session_comes_first() {
-        let mut schedule = ComparisonSchedule::new(SETTINGS);
-        let pairs = [pair(1, 1), pair(2, 1), pair(3, 1)];
-        schedule.set_pairs(50, &pairs, |pair| [Some(100), None, Some(900)][pair.table.id.0 as usize - 1]);
-        schedule.request(50, 50, |_| true);
-        let order: Vec<u32> = (0..3)
-            .filter_map(|_| {
-                let (pair, since_us) = schedule.next(50, |_, _| true)?;
-                schedule.ended(50, pair, since_us, ComparisonOutcome::Equal);
-                Some(pair.table.id.0)
-            })
-            .collect();
-        assert_eq!(order, [2, 3, 1]);
-    }
-
-    #[test]
-    fn requested_session_is_retried_early_unless_it_has_failed() {
-        use ComparisonOutcome::{Failed, NotReady, Outdated};
-        for (outcome, pause_us) in [(Outdated, 10), (NotReady, 10), (Failed, 160)] {
-            let mut schedule = ComparisonSchedule::new(ScheduleSettings { retry_us: 160, ..SETTINGS });
-            schedule.set_pairs(0, &[pair(1, 1)], |_| None);
-            schedule.request(100, 100, |_| true);
-            schedule.ended(200, pair(1, 1), 100, outcome);
-            let next_us = (200..).find(|at_us| schedule.next(*at_us, |_, _| true).is_some());
-            assert_eq!(next_us, Some(200 + pause_us), "{outcome:?}");
-        }
-    }
-
-    #[test]
-    fn retries_back_off_exponentially() {
-        let mut schedule = ComparisonSchedule::new(SETTINGS);
-        schedule.set_pairs(0, &[pair(1, 1)], |_| None);
-        let mut now_us = 0;
-        let pauses: Vec<u64> = (0..10)
-            .map(|_| {
-                schedule.ended(now_us, pair(1, 1), now_us, ComparisonOutcome::NotReady);
-                let next_us = (now_us..).find(|at_us| schedule.next(*at_us, |_, _| true).is_some()).unwrap_or_default();
-                std::mem::replace(&mut now_us, next_us).abs_diff(next_us)
-            })
-            .collect();
-        assert_eq!(pauses, [10, 20, 40, 80, 160, 320, 640, 1_000, 1_000, 1_000]);
-    }
-}
+mod tests;

@@ -14,7 +14,15 @@ mod spans;
 
 pub use journal::SyncGoal;
 pub use journal::message::JOURNALS_SINCE;
+#[doc(hidden)]
+pub use journal::message::SURVEYS_SINCE;
+#[doc(hidden)]
+pub use journal::partner::Partner;
+#[doc(hidden)]
+pub use journal::replica::answer_partner;
 pub use journal::replica::answer_peer;
+#[doc(hidden)]
+pub use journal::survey::{Agreement, Claim, SurveySide};
 pub use message::{CompareRequest, CompareResponse, Different, Digest, RowsAnswer, RowsOf, Sent, Span, SpansOf};
 pub use responder::{SyncReply, answer};
 pub use session::{SyncSession, SyncStats};

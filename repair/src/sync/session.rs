@@ -12,6 +12,7 @@ use starling_storage::trees::{Interval, Journal};
 
 use super::corruption::split_at_corruption;
 use super::journal::message::Response;
+use super::journal::partner::Partner;
 use super::journal::{JournalComparison, Next, Places, SyncGoal};
 use super::message::{
     CompareRequest, CompareResponse, DIGESTS_MAX, Different, ROWS_BYTES_MAX, RowsAnswer, RowsOf, SPANS_MAX, Sent,
@@ -129,6 +130,13 @@ impl SyncSession {
     /// replica must initiate all sessions of the two, and the peer must respond with [`answer_peer`](super::answer_peer). With the `goal` of a paused
     /// session, it covers only the writes before that session.
     pub fn with_journals(scope: SyncScope, ranges: Vec<Interval>, peer: HostId, goal: Option<SyncGoal>) -> Self {
+        SyncSession::with_partner(scope, ranges, Partner::of_release_5(peer), goal)
+    }
+
+    /// Like [`SyncSession::with_journals`], for either replica as the initiator. The peer must respond with
+    /// [`answer_partner`](super::answer_partner).
+    #[doc(hidden)]
+    pub fn with_partner(scope: SyncScope, ranges: Vec<Interval>, peer: Partner, goal: Option<SyncGoal>) -> Self {
         let journals = Some(Box::new(JournalComparison::new(peer, ranges.clone(), goal.unwrap_or_default())));
         SyncSession { tasks: VecDeque::new(), journals, ..SyncSession::new(scope, ranges) }
     }

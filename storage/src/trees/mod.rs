@@ -35,6 +35,8 @@ mod verify;
 
 pub use interval::Interval;
 pub use items::{Item, ItemDigest};
+#[doc(hidden)]
+pub use journal::JournalHashes;
 pub use journal::{Journal, JournalEntry};
 pub use leaf::Leaf;
 pub(crate) use marks::{CommitMarks, DirtyMarks};
@@ -55,6 +57,7 @@ use crate::shared::{Shared, StoreError, StoreSettings, stored_tables};
 use crate::windows::table_of;
 
 use journal::entry::Kind;
+use journal::hash_cache::HashCache;
 use leaf::{JOURNAL_STATES, JOURNALS, LEAVES, MARKS, TABLES};
 
 /// The first byte of the purge index's keys, which share the space of the trees.
@@ -178,6 +181,7 @@ pub(crate) enum Change {
 pub(crate) struct TreeState {
     marks: DirtyMarks,
     sums: SumCache,
+    hashes: Mutex<HashCache>,
     /// Locked while a purge horizon is raised.
     raising: Mutex<()>,
     /// See [`MerkleTrees::take_hashed`].
@@ -186,7 +190,8 @@ pub(crate) struct TreeState {
 
 impl TreeState {
     pub fn new(marks: DirtyMarks) -> Self {
-        TreeState { marks, sums: SumCache::default(), raising: Mutex::default(), hashed: Default::default() }
+        let (sums, hashes, raising, hashed) = Default::default();
+        TreeState { marks, sums, hashes, raising, hashed }
     }
 
     pub fn of<'a>(&'a self, shared: &'a Shared) -> MerkleTrees<'a> {
@@ -215,6 +220,7 @@ impl TreeState {
     pub fn retain(&self, is_kept: impl Fn(TableRef) -> bool) {
         self.marks.retain(&is_kept);
         self.sums.retain(&is_kept);
+        self.hashes.lock().retain(&is_kept);
     }
 }
 

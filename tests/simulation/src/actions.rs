@@ -8,7 +8,7 @@ use starling_message::{Destination, PeerMessage, ReplicaAnswer, ReplicaRequest, 
 use starling_storage::engine::EngineError;
 use starling_storage::store::StoreError;
 
-use crate::cost::{Activity, Payer, run_job};
+use crate::cost::{Item, Payer, Topic, run_job};
 use crate::focus::Focus;
 use crate::jobs::{SYNC_STEPS, run_anti_entropy};
 use crate::machine::Machine;
@@ -107,7 +107,10 @@ impl World {
                 self.trace
                     .add_line(now, format_args!("node {to} <- node {from}: {}", MessageSummary(&message.message)));
                 let before = node.clock().last_stamp();
-                let is_sync = matches!(message.message, PeerMessage::Sync(_));
+                let topic = match message.message {
+                    PeerMessage::Sync(_) | PeerMessage::Admin(_) => Topic::of(&message.message),
+                    _ => Topic::Other,
+                };
                 let is_pull = matches!(
                     message.message,
                     PeerMessage::Request { request: ReplicaRequest::Outbox(_), .. }
@@ -121,10 +124,13 @@ impl World {
                 if is_pull {
                     self.publish_changes(to);
                 }
-                if is_sync && self.ledger.is_some() {
-                    run_job(&node, NodeJob::Repair);
-                } else if is_sync {
-                    run_anti_entropy(&node, SYNC_STEPS);
+                match topic {
+                    Topic::Repair if self.ledger.is_some() => run_job(&node, NodeJob::Repair),
+                    Topic::Streaming if self.ledger.is_some() => {
+                        [NodeJob::StreamOut, NodeJob::StreamIn].into_iter().for_each(|job| run_job(&node, job));
+                    }
+                    Topic::Repair | Topic::Streaming => run_anti_entropy(&node, SYNC_STEPS),
+                    _ => {}
                 }
                 self.check_clock(to, before);
                 if let Some(taken) = taken {
@@ -173,7 +179,10 @@ impl World {
 
     /// Executes the actions that a node requested.
     pub(crate) fn carry_out(&mut self, node: usize) {
-        self.follow_moved_ranges(node);
+        // That oracle takes too long for a large cluster, whose replicas are compared at the end instead.
+        if self.responses.is_none() {
+            self.follow_moved_ranges(node);
+        }
         loop {
             let Some(life) = &self.machines[node].life else { return };
             let actions = life.platform.take_actions();
@@ -208,6 +217,7 @@ impl World {
                 let delay_us = self.random.between(10, 2_000);
                 self.after(delay_us, Event::ReadTurn { node, life, read: Box::new(read) });
             }
+            NodeAction::Respond(_, response) if let Some(responses) = &mut self.responses => responses.push(response),
             NodeAction::Respond(request, response) => {
                 let client = self.clients.iter().position(|c| c.request == request);
                 if let Some(client) = client {
@@ -267,7 +277,9 @@ impl World {
         let format = self.machines[from].newest_format().min(self.machines[to].newest_format());
         let Ok(bytes) = codec::encode_as(format, message) else { return };
         self.messages += 1;
-        self.ledger.iter().for_each(|ledger| ledger.charge(Activity::Sent, 1, bytes.len()));
+        self.ledger
+            .iter()
+            .for_each(|ledger| ledger.charge(from, |_| Item::Sent(Topic::of(&message.message)), 1, bytes.len()));
         self.trace_event(3, ((from as u64) << 8) | to as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
         let bytes: Arc<[u8]> = bytes.into();
         let deliver = |is_fatal| Event::Deliver { from, to, format, bytes: bytes.clone(), is_fatal };

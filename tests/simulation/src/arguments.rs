@@ -7,6 +7,8 @@ use starling_planted::{Bug, CAN_BE_PLANTED, Scenario as Ground};
 use starling_simulation::log::LogWorld;
 use starling_simulation::{Focus, Incident, Report, RunOptions, ViewLoad, World, has_overflow_checks};
 
+use crate::large_run::LargeArguments;
+
 /// Runs simulated clusters and checks what their clients saw.
 #[derive(Parser)]
 #[command(name = "starling-simulation")]
@@ -71,6 +73,8 @@ pub struct Arguments {
     /// Seeds run side by side.
     #[arg(long, value_name = "N", default_value_t = 2)]
     pub threads: usize,
+    #[command(flatten)]
+    pub large: LargeArguments,
 }
 
 /// What is simulated.
@@ -86,6 +90,8 @@ pub enum Scenario {
     Indexes,
     /// Whole nodes; each seed draws any of the workloads, operations and faults.
     Mixed,
+    /// Up to hundreds of whole nodes, without random faults; counts the work of each node.
+    Large,
 }
 
 impl Scenario {
@@ -96,6 +102,7 @@ impl Scenario {
             Scenario::Transactions => "transactions",
             Scenario::Indexes => "indexes",
             Scenario::Mixed => "mixed",
+            Scenario::Large => "large",
         }
     }
 }
@@ -167,7 +174,7 @@ impl Arguments {
             Scenario::Data => 100,
             Scenario::Log => 40,
             Scenario::Transactions | Scenario::Indexes => 15,
-            Scenario::Mixed => 20,
+            Scenario::Mixed | Scenario::Large => 20,
         })
     }
 
@@ -179,6 +186,10 @@ impl Arguments {
                 focus.name(),
                 scenario_of(focus.scenario()).name()
             ));
+        }
+        let is_for_seeds = self.seeds.is_some() || self.seconds.is_some() || self.json || self.trace || self.minimise;
+        if self.scenario == Scenario::Large && (is_for_seeds || self.planted) {
+            return Some("the scenario `large` takes only --seed and its own options".into());
         }
         if self.calm && self.scenario == Scenario::Mixed {
             return Some("the scenario `mixed` has no runs without faults".into());
@@ -227,6 +238,7 @@ impl Arguments {
             Scenario::Transactions => World::with_transactions(seed, options).run(seconds),
             Scenario::Indexes => World::with_indexes(seed, options).run(seconds),
             Scenario::Mixed => World::mixed(seed, options).run(seconds),
+            Scenario::Large => unreachable!("`main` runs this scenario, which has no report of a seed"),
         }
     }
 

@@ -5,7 +5,8 @@
 //! node process on it, `network` and `nemesis` inject faults, `clients` and `load` generate the workload, and `oracle`
 //! checks the invariants. `hot_path` counts what requests cost, and `log` simulates the epoch log alone: membership and schema without data.
 //! `transactions` has the clients and oracles for conditional writes, counters and logged batches, and `indexes` those for
-//! queries by index. `workloads` lists all workloads, and `mixed` runs any of them together.
+//! queries by index. `workloads` lists all workloads, and `mixed` runs any of them together. `large` counts the work of each
+//! node in clusters of hundreds.
 
 mod actions;
 mod availability;
@@ -23,6 +24,8 @@ pub mod hot_path;
 pub mod indexes;
 mod jobs;
 mod joiners;
+#[doc(hidden)]
+pub mod large;
 mod limits;
 mod load;
 pub mod log;

@@ -88,6 +88,7 @@ fn cluster_config(shape: &Shape) -> ClusterConfig {
 
 /// A machine with its disk and clock.
 pub struct Machine {
+    number: usize,
     pub host_id: HostId,
     pub address: SocketAddr,
     pub engine: Arc<MemoryEngine>,
@@ -97,6 +98,9 @@ pub struct Machine {
     pub lives: u32,
     pub clock: Arc<Clock>,
     pub datacenter: String,
+    /// `None` for the default rack.
+    rack: Option<String>,
+    num_tokens: u16,
     config: NodeConfig,
     cluster_config: ClusterConfig,
     index_settings: IndexSettings,
@@ -142,7 +146,7 @@ impl Machine {
     }
 
     pub fn new(number: usize, random: &mut Random, shape: &Shape) -> Self {
-        let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, number as u8 + 1)), 7000);
+        let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::from_bits((10 << 24) + number as u32 + 1)), 7000);
         let settings = MemorySettings {
             seed: random.bits(),
             flush_one_in: random.between(50, 400) as u32,
@@ -154,6 +158,7 @@ impl Machine {
             clock.drift_ppm.store(random.below(400) as i64 - 200, Ordering::Relaxed);
         }
         Machine {
+            number,
             host_id: HostId(Uuid::from_u64_pair(random.bits(), number as u64)),
             address,
             engine: Arc::new(MemoryEngine::new(settings)),
@@ -162,6 +167,8 @@ impl Machine {
             lives: 0,
             clock: Arc::new(clock),
             datacenter: shape.datacenter(number),
+            rack: None,
+            num_tokens: 4,
             config: node_config(shape),
             cluster_config: cluster_config(shape),
             index_settings: shape.indexes.as_ref().map(|profile| profile.settings).unwrap_or_default(),
@@ -184,6 +191,12 @@ impl Machine {
             applied: Vec::new(),
             ledger: None,
         }
+    }
+
+    /// Makes a new machine one of a large cluster, with the server's number of tokens. It runs a release with this format version.
+    pub fn make_large(&mut self, rack: String, format: FormatVersion) {
+        (self.rack, self.num_tokens) = (Some(rack), Settings::default().num_tokens);
+        (self.old_format, self.old_lives) = (format, u32::MAX);
     }
 
     /// Replaces the disk by an empty one; the host id is lost with it. `replaces`: the next node is to take the place of the
@@ -235,9 +248,10 @@ impl Machine {
             ..usual
         };
         let store = Arc::new(match self.ledger.clone() {
-            Some(ledger) => {
-                Store::open(Arc::new(Metered { engine, ledger }), StoreSettings { row_cache_bytes: 0, ..usual })?
-            }
+            Some(ledger) => Store::open(
+                Arc::new(Metered::new(engine, ledger, self.number)),
+                StoreSettings { row_cache_bytes: 0, ..usual },
+            )?,
             None => Store::open(engine, settings)?,
         });
         if self.is_periodic && self.lives > 1 {
@@ -286,11 +300,13 @@ impl Machine {
     }
 
     fn identity(&self, generation: u64, seed_node: SocketAddr) -> Identity {
+        let usual = Member::at(self.host_id, self.address.ip());
+        let rack = self.rack.clone().unwrap_or_else(|| usual.rack.clone());
         Identity {
-            member: Member { datacenter: self.datacenter.clone(), ..Member::at(self.host_id, self.address.ip()) },
+            member: Member { datacenter: self.datacenter.clone(), rack, ..usual },
             generation,
             cluster_name: "simulation".into(),
-            num_tokens: 4,
+            num_tokens: self.num_tokens,
             seeds: vec![seed_node],
             cluster_id_if_founding: Uuid::from_u64_pair(self.seed, 1),
             replaces: self.replaces.then_some(self.address.ip()),

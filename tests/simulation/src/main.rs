@@ -10,6 +10,7 @@ macro_rules! line {
 }
 
 mod arguments;
+mod large_run;
 mod planted;
 mod report;
 mod run;
@@ -18,7 +19,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use arguments::Arguments;
+use arguments::{Arguments, Scenario};
 
 /// The C library's allocator takes over a quarter of a seed's time.
 #[global_allocator]
@@ -29,6 +30,9 @@ fn main() -> ExitCode {
     if let Some(problem) = arguments.problem() {
         line!("{problem}");
         return ExitCode::from(2);
+    }
+    if arguments.scenario == Scenario::Large {
+        return large_run::run(&arguments.large, arguments.seeds().start);
     }
     if arguments.planted {
         return planted::find_all(&arguments);

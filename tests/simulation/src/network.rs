@@ -45,12 +45,19 @@ pub struct Network {
     cut: BTreeSet<(usize, usize)>,
     /// By node: additional delay of its messages, in microseconds.
     slow: BTreeMap<usize, u64>,
+    /// The number of regions, to which the nodes belong in turn, and the delay between two regions in microseconds.
+    regions: (usize, u64),
 }
 
 impl Network {
     /// A calm network.
     pub fn new() -> Self {
-        Network { weather: Weather::calm(), cut: BTreeSet::new(), slow: BTreeMap::new() }
+        Network { weather: Weather::calm(), cut: BTreeSet::new(), slow: BTreeMap::new(), regions: (1, 0) }
+    }
+
+    /// Divides the nodes among regions, in turn. A message between two regions takes this much longer.
+    pub fn set_regions(&mut self, count: usize, delay_us: u64) {
+        self.regions = (count, delay_us);
     }
 
     /// Whether messages from one node reach another at all.
@@ -98,6 +105,8 @@ impl Network {
             return Vec::new();
         }
         let slow: u64 = [from, to].iter().filter_map(|node| self.slow.get(node)).sum();
+        let (regions, region_delay_us) = self.regions;
+        let slow = if from % regions == to % regions { slow } else { slow + region_delay_us };
         let copies = if random.per_mille(weather.duplication) { 2 } else { 1 };
         (0..copies)
             .map(|_| {

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use starling_assembly::client::ClientResponse;
 use starling_planted::{plant, shrink_limits};
 use starling_ring::HostId;
 
@@ -81,6 +82,8 @@ pub struct World {
     pub(crate) wiretap: Option<Wiretap>,
     /// Set if the run counts [costs](crate::cost).
     pub(crate) ledger: Option<Arc<Ledger>>,
+    /// Set in the scenario `large`, which has no clients and collects the responses here.
+    pub(crate) responses: Option<Vec<ClientResponse>>,
     pub(crate) trace: Trace,
     pub(crate) phase: Phase,
     /// The replication factor has its final value.
@@ -165,6 +168,7 @@ impl World {
             indexes: shape.indexes.clone().map(Indexes::new),
             wiretap: (shape.is_short() || shape.focus.is_some()).then(Wiretap::default),
             ledger: None,
+            responses: None,
             setting_changes: Vec::new(),
             workloads: Running::all(workloads, &shape),
             features: BTreeSet::new(),
@@ -278,6 +282,11 @@ impl World {
             self.after(node as u64 * 5_000, Event::Start { node });
         }
         self.at(self.setup_at_us, Event::ClientStep { client: 0 });
+    }
+
+    /// The time of the next event, in microseconds.
+    pub(crate) fn next_event_us(&self) -> Option<u64> {
+        self.queue.peek().map(|Reverse((at_us, _))| *at_us)
     }
 
     /// Handles the next event. Returns false if there is none.

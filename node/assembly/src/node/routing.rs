@@ -68,6 +68,7 @@ impl Node {
         match message {
             LaterMessage::Load(load) => workloads.on_load(from, load, now_us),
             LaterMessage::Charges(charges) => workloads.on_charges(from, &charges, now_us),
+            LaterMessage::Repair(message) => self.anti_entropy.on_repair_message(from, message),
             _ => debug_assert!(false, "a message has no handler"),
         }
     }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use starling_format::{FormatVersion, record};
+use starling_format::{FormatVersion, VariantSince, record};
 
 use super::interval_set::IntervalSet;
 use super::sync_point::SyncPoint;
@@ -16,6 +16,10 @@ use crate::sync::{CompareRequest, CompareResponse, Sent, Span, SyncError};
 
 /// The first format version whose nodes compare journals.
 pub const JOURNALS_SINCE: FormatVersion = FormatVersion::new(8).expect("8 is a version");
+
+/// The first format version whose nodes survey tables, fetch several pages at once, and choose the initiator by a hash.
+#[doc(hidden)]
+pub const SURVEYS_SINCE: FormatVersion = FormatVersion::new(9).expect("9 is a version");
 
 /// The state of one replica at the start of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +67,9 @@ pub(crate) enum Request {
     Sums(IntervalSet),
     /// Asks the responder to store the new sync point, and the point at which the session began.
     Save(Vec<SyncPoint>),
+    /// Asks for consecutive pages of these offsets and ranges. The response has as many pages as fit, and at least one.
+    #[serde(with = "VariantSince::<9>")]
+    Pages((Range<u64>, IntervalSet)),
 }
 
 /// The response to the [`Request`] of the same name.
@@ -75,10 +82,12 @@ pub(crate) enum Response {
     Save,
     /// The responder has restarted, or has dropped the records. The session must begin again.
     Outdated,
+    #[serde(with = "VariantSince::<9>")]
+    Pages(Vec<Page>),
 }
 
-pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, SyncError> {
-    record::encode(JOURNALS_SINCE, value).map_err(|_| SyncError::Malformed("a message about journals is too large"))
+pub(super) fn encode<T: Serialize>(version: FormatVersion, value: &T) -> Result<Vec<u8>, SyncError> {
+    record::encode(version, value).map_err(|_| SyncError::Malformed("a message about journals is too large"))
 }
 
 fn decode<T: DeserializeOwned>(payload: &Payload) -> Result<T, SyncError> {
@@ -92,7 +101,8 @@ pub(crate) fn is_message(payload: &Payload) -> bool {
 
 impl Request {
     pub fn wrap(&self, run: u64) -> Result<CompareRequest, SyncError> {
-        Ok(CompareRequest::Take(vec![Sent { rows: Payload(encode(&(run, self))?.into()), wants_rest: false }]))
+        let version = if matches!(self, Request::Pages(_)) { SURVEYS_SINCE } else { JOURNALS_SINCE };
+        Ok(CompareRequest::Take(vec![Sent { rows: Payload(encode(version, &(run, self))?.into()), wants_rest: false }]))
     }
 
     /// The wrapped request with its `run`; `None` if this is a request of another kind.
@@ -104,7 +114,8 @@ impl Request {
 
 impl Response {
     pub fn wrap(&self) -> Result<CompareResponse, SyncError> {
-        Ok(CompareResponse::Taken(vec![Payload(encode(self)?.into())], false))
+        let version = if matches!(self, Response::Pages(_)) { SURVEYS_SINCE } else { JOURNALS_SINCE };
+        Ok(CompareResponse::Taken(vec![Payload(encode(version, self)?.into())], false))
     }
 
     pub fn within(payloads: &[Payload]) -> Result<Response, SyncError> {
@@ -118,7 +129,7 @@ mod tests {
 
     use super::*;
 
-    /// These bytes must not change once format version 8 is released.
+    /// These bytes must not change once their format version is released.
     #[test]
     fn messages_keep_their_bytes() {
         let ranges = || IntervalSet::new(vec![Interval { start: vec![7].into(), end: vec![].into() }]);
@@ -142,9 +153,13 @@ mod tests {
             (Response::Save, &[4]),
             (Response::Outdated, &[5]),
         ];
-        let requests = requests.iter().map(|(request, bytes)| (encode(request), bytes));
-        for (encoded, bytes) in requests.chain(responses.iter().map(|(response, bytes)| (encode(response), bytes))) {
+        let requests = requests.iter().map(|(request, bytes)| (encode(JOURNALS_SINCE, request), bytes));
+        let responses = responses.iter().map(|(response, bytes)| (encode(JOURNALS_SINCE, response), bytes));
+        for (encoded, bytes) in requests.chain(responses) {
             assert_eq!(encoded, Ok([&[0xFF, 8], *bytes].concat()));
         }
+        let (request, response) = (Request::Pages((2..3, ranges())), Response::Pages(vec![Page::default()]));
+        assert_eq!(encode(SURVEYS_SINCE, &request), Ok(vec![0xFF, 9, 5, 2, 3, 1, 1, 7, 0]));
+        assert_eq!(encode(SURVEYS_SINCE, &response), Ok(vec![0xFF, 9, 6, 1, 0, 0, 0]));
     }
 }

@@ -4,21 +4,27 @@
 //! 2. The [`matcher`] finds the later entries that only one journal has.
 //! 3. The ranges that the sync point does not cover are compared by the Merkle trees, a piece at a time.
 //! 4. Both replicas store the new sync point. A session that is paused stores how far it has come.
+//!
+//! A [`survey`] takes the place of these steps for many idle or small tables at once.
 
 mod interval_set;
 mod matcher;
 pub(super) mod message;
+pub(super) mod partner;
 pub(super) mod replica;
+pub(super) mod survey;
 mod sync_point;
 
+use std::collections::VecDeque;
+
 use starling_planted::{Flaw, Limit, limit};
-use starling_ring::HostId;
 use starling_storage::trees::{Interval, Journal};
 
 use super::{CompareRequest, Span, SyncError};
 use interval_set::IntervalSet;
 use matcher::{Matcher, Need};
-use message::{Opening, Request, Response};
+use message::{Opening, Page, Request, Response};
+use partner::Partner;
 use replica::{hash_budget_bytes, opening, respond, sums};
 use sync_point::SyncPoint;
 
@@ -82,7 +88,7 @@ pub struct SyncGoal {
 /// The initiator's state.
 #[derive(Debug)]
 pub(super) struct JournalComparison {
-    peer: HostId,
+    peer: Partner,
     stage: Stage,
     /// The ranges that the replicas share. In [`Stage::Trees`], only the ranges that are left to compare.
     ranges: IntervalSet,
@@ -91,6 +97,8 @@ pub(super) struct JournalComparison {
     first_point: Option<SyncPoint>,
     pub goal: SyncGoal,
     matcher: Matcher,
+    /// The responder's pages that have arrived before the matcher needs them.
+    fetched: VecDeque<Page>,
     /// The pieces that the session is comparing by the Merkle trees.
     pieces: IntervalSet,
     /// Whether the rows of some entries could not be compared. The offsets of `point` stay before those entries.
@@ -103,7 +111,7 @@ pub(super) struct JournalComparison {
 }
 
 impl JournalComparison {
-    pub fn new(peer: HostId, ranges: Vec<Interval>, goal: SyncGoal) -> Self {
+    pub fn new(peer: Partner, ranges: Vec<Interval>, goal: SyncGoal) -> Self {
         JournalComparison {
             peer,
             stage: Stage::Opening,
@@ -113,6 +121,7 @@ impl JournalComparison {
             has_progressed: false,
             goal,
             matcher: Matcher::default(),
+            fetched: VecDeque::new(),
             pieces: IntervalSet::default(),
             has_skipped_entries: false,
             wants_pause: false,
@@ -132,6 +141,16 @@ impl JournalComparison {
             Stage::Trees if self.ranges.intervals().is_empty() => return self.end(journal, true),
             Stage::Journals | Stage::Trees if self.may_pause() => return self.end(journal, false),
             Stage::Journals => match self.matcher.next() {
+                Some((RESPONDER, Need::Page(offsets))) if self.peer.has_surveys => match self.fetched.pop_front() {
+                    Some(page) => {
+                        self.matcher.add(RESPONDER, offsets, page);
+                        return Ok(Next::Compare(Places::default()));
+                    }
+                    None => {
+                        let unread = offsets.start..self.goal.ends[RESPONDER];
+                        (RESPONDER, Request::Pages((unread, self.point.ranges.clone())))
+                    }
+                },
                 Some((side, Need::Page(offsets))) => {
                     (side, Request::Page { offsets, ranges: self.point.ranges.clone() })
                 }
@@ -209,6 +228,7 @@ impl JournalComparison {
         match (request, response) {
             (Request::Open(own), Response::Open(theirs)) => self.open(journal, [&own, &theirs]),
             (Request::Page { offsets, .. }, Response::Page(page)) => self.matcher.add(side, offsets, page),
+            (Request::Pages(_), Response::Pages(pages)) if !pages.is_empty() => self.fetched = pages.into(),
             (Request::Suspects { .. }, Response::Suspects(suspects)) => {
                 self.point.ranges = self.point.ranges.without(&suspects.intervals);
                 places.rows = suspects.rows.intersection(&self.point.ranges).intervals().to_vec();
@@ -242,7 +262,7 @@ impl JournalComparison {
         }
         point.ranges = point.ranges.intersection(&self.ranges);
         // Records are kept from the start of the last session on, because the responder may miss the end of a session.
-        journal.release(self.peer, point.offsets[INITIATOR]);
+        journal.release(self.peer.host, point.offsets[INITIATOR]);
         if self.goal.runs != point.runs || self.first_point.is_none() {
             self.goal = SyncGoal { runs: point.runs, ends, ..SyncGoal::default() };
         }
@@ -272,7 +292,7 @@ impl JournalComparison {
             return Err(UNEXPECTED);
         }
         // The larger budget usually reaches the responder's end.
-        let own = sums(journal, &their_pieces, 2 * hash_budget_bytes())?;
+        let own = sums(journal, &their_pieces, &mut (2 * hash_budget_bytes()))?;
         let pieces: Vec<Interval> = their_pieces.iter().zip(&own).map(piece).collect();
         self.pieces = IntervalSet::new(pieces.clone());
         self.ranges = self.ranges.without(&self.pieces);

@@ -2,19 +2,24 @@
 
 use std::ops::Range;
 
-use starling_format::record;
 use starling_planted::Flaw;
 use starling_ring::{HostId, Token};
 use starling_storage::store::Store;
-use starling_storage::trees::{Interval, Journal};
+use starling_storage::trees::{Interval, Journal, JournalHashes};
 
 use super::RESPONDER;
 use super::interval_set::IntervalSet;
 use super::matcher::page_bytes;
-use super::message::{Opening, Page, Request, Response, Suspects, encode};
+use super::message::{Opening, Page, Request, Response, Suspects};
+use super::partner::Partner;
 use super::sync_point::SyncPoint;
 use crate::payload::Payload;
 use crate::sync::{CompareRequest, Span, SyncError, SyncReply, SyncScope, answer};
+
+/// A response has at most so many pages, so that the initiator reads its own pages in short steps.
+const PAGES_MAX: usize = 64;
+/// A response gets no further page once it has read as many records from the disk as this many pages have.
+const READ_PAGES_MAX: u64 = 8;
 
 /// How much a replica hashes for one request, in bytes: 2 MiB.
 pub(crate) fn hash_budget_bytes() -> usize {
@@ -31,6 +36,20 @@ pub fn answer_peer(
     peer: HostId,
     request: &CompareRequest,
 ) -> Result<SyncReply, SyncError> {
+    answer_partner(store, scope, Partner::of_release_5(peer), request)
+}
+
+/// Like [`answer_peer`], for an initiator with any host id.
+///
+/// # Errors
+/// As [`answer_peer`].
+#[doc(hidden)]
+pub fn answer_partner(
+    store: &Store,
+    scope: SyncScope,
+    peer: Partner,
+    request: &CompareRequest,
+) -> Result<SyncReply, SyncError> {
     let Some((run, request)) = Request::within(request)? else { return answer(store, scope, request) };
     let journal = store.trees().journal(scope.table).ok_or(SyncError::NotHashed)?;
     let is_current =
@@ -39,12 +58,12 @@ pub fn answer_peer(
     Ok(SyncReply { answer: response.wrap()?, apply: Vec::new() })
 }
 
-pub(super) fn respond(journal: &Journal<'_>, peer: HostId, request: &Request) -> Result<Response, SyncError> {
+pub(super) fn respond(journal: &Journal<'_>, peer: Partner, request: &Request) -> Result<Response, SyncError> {
     match request {
         Request::Open(theirs) => {
             let own = opening(journal, peer)?;
             let common = SyncPoint::common([theirs, &own]);
-            journal.release(peer, common.map_or(own.offsets.end, |point| point.offsets[RESPONDER]));
+            journal.release(peer.host, common.map_or(own.offsets.end, |point| point.offsets[RESPONDER]));
             Ok(Response::Open(own))
         }
         Request::Page { offsets, .. } | Request::Suspects { offsets, .. }
@@ -52,44 +71,58 @@ pub(super) fn respond(journal: &Journal<'_>, peer: HostId, request: &Request) ->
         {
             Err(SyncError::Malformed("too many journal records"))
         }
-        Request::Page { offsets, ranges } => page(journal, offsets.clone(), ranges),
+        Request::Page { offsets, ranges } => {
+            let page = page(journal, offsets.clone(), &tokens_of(ranges))?;
+            Ok(page.map_or(Response::Outdated, |(page, _)| Response::Page(page)))
+        }
+        Request::Pages((offsets, ranges)) => pages(journal, offsets.clone(), &tokens_of(ranges)),
         Request::Suspects { offsets, hashes } => suspects(journal, offsets.clone(), hashes),
-        Request::Sums(ranges) => sums(journal, ranges.intervals(), hash_budget_bytes()).map(Response::Sums),
-        Request::Save(points) => Ok(journal.save_sync_point(peer, encode(points)?).map(|()| Response::Save)?),
+        Request::Sums(ranges) => sums(journal, ranges.intervals(), &mut hash_budget_bytes()).map(Response::Sums),
+        Request::Save(points) => {
+            Ok(journal.save_sync_point(peer.host, peer.encode(points)?).map(|()| Response::Save)?)
+        }
     }
 }
 
-pub(super) fn opening(journal: &Journal<'_>, peer: HostId) -> Result<Opening, SyncError> {
-    // Without a readable sync point, the session compares the Merkle trees and stores a new point.
-    let stored = journal.sync_point(peer).or_else(|error| if error.is_damage() { Ok(None) } else { Err(error) })?;
-    Ok(Opening {
-        run: journal.run(),
-        offsets: journal.cut(),
-        points: stored.and_then(|stored| record::decode(&stored).ok()).unwrap_or_default(),
-    })
+pub(super) fn opening(journal: &Journal<'_>, peer: Partner) -> Result<Opening, SyncError> {
+    Ok(Opening { run: journal.run(), points: peer.stored_points(journal)?, offsets: journal.cut() })
 }
 
-fn page(journal: &Journal<'_>, offsets: Range<u64>, ranges: &IntervalSet) -> Result<Response, SyncError> {
-    let tokens: Vec<(Token, Token)> = ranges.intervals().iter().map(Interval::tokens).collect();
-    let is_compared =
-        |token| tokens.get(tokens.partition_point(|(_, last)| *last < token)).is_some_and(|(first, _)| *first <= token);
-    let mut page = Page::default();
-    let is_stored = journal.read(offsets, |entry| {
-        page.stamp = page.stamp.max(entry.stamp());
-        if entry.token().is_none_or(is_compared) {
-            page.hashes.extend(entry.hash());
-            page.has_unique |= entry.hash().is_none();
+fn tokens_of(ranges: &IntervalSet) -> Vec<(Token, Token)> {
+    ranges.intervals().iter().map(Interval::tokens).collect()
+}
+
+/// A page, and the bytes that were read for it; `None` if its records are gone.
+fn page(
+    journal: &Journal<'_>,
+    offsets: Range<u64>,
+    tokens: &[(Token, Token)],
+) -> Result<Option<(Page, u64)>, SyncError> {
+    let Some(JournalHashes { stamp, hashes, has_unique, read_bytes }) = journal.hashes(offsets, tokens)? else {
+        return Ok(None);
+    };
+    Ok(Some((Page { stamp, hashes, has_unique }, read_bytes)))
+}
+
+/// The first pages of these offsets. Their hashes take about as many bytes as the records of one page.
+fn pages(journal: &Journal<'_>, offsets: Range<u64>, tokens: &[(Token, Token)]) -> Result<Response, SyncError> {
+    let (mut pages, mut hash_bytes, mut read_bytes) = (Vec::new(), 0, 0);
+    for start in offsets.clone().step_by(page_bytes() as usize).take(PAGES_MAX) {
+        let end = offsets.end.min(start.saturating_add(page_bytes()));
+        let Some((page, page_read_bytes)) = page(journal, start..end, tokens)? else { return Ok(Response::Outdated) };
+        (hash_bytes, read_bytes) = (hash_bytes + size_of_val(&page.hashes[..]) as u64, read_bytes + page_read_bytes);
+        pages.push(page);
+        if hash_bytes >= page_bytes() || read_bytes >= READ_PAGES_MAX * page_bytes() {
+            break;
         }
-        Ok(())
-    })?;
-    Ok(if is_stored { Response::Page(page) } else { Response::Outdated })
+    }
+    Ok(Response::Pages(pages))
 }
 
 fn suspects(journal: &Journal<'_>, offsets: Range<u64>, hashes: &[u64]) -> Result<Response, SyncError> {
     let (mut rows, mut intervals) = (Vec::new(), Vec::new());
-    let is_stored = journal.read(offsets, |entry| match entry.hash() {
-        Some(hash) if hashes.binary_search(&hash).is_err() => Ok(()),
-        _ => entry.add_intervals(if entry.token().is_some() { &mut rows } else { &mut intervals }),
+    let is_stored = journal.read_matching(offsets, hashes, |entry| {
+        entry.add_intervals(if entry.token().is_some() { &mut rows } else { &mut intervals })
     })?;
     rows.sort_unstable();
     rows.dedup();
@@ -105,14 +138,14 @@ fn suspects(journal: &Journal<'_>, offsets: Range<u64>, hashes: &[u64]) -> Resul
 pub(super) fn sums(
     journal: &Journal<'_>,
     intervals: &[Interval],
-    mut budget_bytes: usize,
+    budget_bytes: &mut usize,
 ) -> Result<Vec<Span>, SyncError> {
     journal.invalidate_leaves()?;
     let mut spans = Vec::new();
     for interval in intervals {
-        let (end, sum) = journal.refresh(interval, &mut budget_bytes)?;
+        let (end, sum) = journal.refresh(interval, budget_bytes)?;
         spans.push(Span { end: Payload(end), sum });
-        if budget_bytes == 0 {
+        if *budget_bytes == 0 {
             break;
         }
     }

@@ -6,8 +6,10 @@
 
 mod backdating;
 pub(super) mod entry;
+pub(super) mod hash_cache;
 mod invalidation;
 mod refresh;
+mod selection;
 pub(super) mod state;
 mod trimming;
 
@@ -23,6 +25,8 @@ use starling_model::model::TableRef;
 use starling_ring::HostId;
 
 pub use entry::JournalEntry;
+#[doc(hidden)]
+pub use selection::JournalHashes;
 
 use super::interval::engine_key;
 use super::leaf::{JOURNAL_STATES, JOURNALS, tree_key};
@@ -80,6 +84,28 @@ impl<'a> MerkleTrees<'a> {
         }
         Ok(())
     }
+
+    /// Like [`Journal::save_sync_point`], for several tables with one sync. It leaves out the tables that are gone or have no journal.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    #[doc(hidden)]
+    pub fn save_sync_points(&self, peer: HostId, records: Vec<(TableRef, Vec<u8>)>) -> Result<(), StoreError> {
+        let mut batch = Batch::new();
+        for (table, record) in records {
+            if let Some(journal) = self.journal(table) {
+                // The only error says that the table is gone.
+                _ = journal.add_sync_point(peer, record, &mut batch);
+            }
+        }
+        if batch.is_empty() { Ok(()) } else { Ok(self.shared.engine.write(batch, Durability::Sync)?) }
+    }
+
+    /// The size of the cache of journal hashes and its limit, in bytes.
+    #[doc(hidden)]
+    pub fn hash_cache_bytes(&self) -> (usize, usize) {
+        self.state.hashes.lock().usage_bytes()
+    }
 }
 
 impl Journal<'_> {
@@ -118,10 +144,25 @@ impl Journal<'_> {
         offsets: Range<u64>,
         mut visit: impl FnMut(JournalEntry<'_>) -> Result<(), FormatError>,
     ) -> Result<bool, StoreError> {
+        self.read_with_offsets(offsets, |_, entry| visit(entry))
+    }
+
+    /// Like [`Journal::read`], with the offset of each entry's record.
+    fn read_with_offsets(
+        &self,
+        offsets: Range<u64>,
+        mut visit: impl FnMut(u64, JournalEntry<'_>) -> Result<(), FormatError>,
+    ) -> Result<bool, StoreError> {
         if offsets.start < self.offsets().start {
             return Ok(false);
         }
-        match self.visit(offsets, |entry| if entry.kind == Kind::Stale { Ok(()) } else { visit(entry) }) {
+        let visited = self.visit_records(offsets, |offset, record| {
+            JournalEntry::visit_record(record, &mut |entry| match entry.kind {
+                Kind::Stale => Ok(()),
+                Kind::Write | Kind::Changed | Kind::Scrubbed => visit(offset, entry),
+            })
+        });
+        match visited {
             Err(error) if error.is_damage() => self.trim(self.cut().end).map(|()| false),
             visited => visited.map(|()| true),
         }
@@ -198,13 +239,18 @@ impl Journal<'_> {
     /// # Errors
     /// If the table is gone, or the disk fails.
     pub fn save_sync_point(&self, peer: HostId, record: Vec<u8>) -> Result<(), StoreError> {
-        self.shared.check_table(self.table)?;
-        let (mut batch, progress) = (Batch::new(), self.state().progress.lock());
-        // Offsets below the cut must never be used again, even if their commits have failed.
-        Progress::store(self.table, [progress.floor, progress.applied, progress.cut], &mut batch);
-        drop(progress);
-        batch.put(Space::Trees, self.sync_point_key(peer), record);
+        let mut batch = Batch::new();
+        self.add_sync_point(peer, record, &mut batch)?;
         Ok(self.shared.engine.write(batch, Durability::Sync)?)
+    }
+
+    fn add_sync_point(&self, peer: HostId, record: Vec<u8>, batch: &mut Batch) -> Result<(), StoreError> {
+        self.shared.check_table(self.table)?;
+        let progress = self.state().progress.lock();
+        // Offsets below the cut must never be used again, even if their commits have failed.
+        Progress::store(self.table, [progress.floor, progress.applied, progress.cut], batch);
+        batch.put(Space::Trees, self.sync_point_key(peer), record);
+        Ok(())
     }
 
     /// Deletes the journal and its sync points. The table's writes add dirty marks again.
@@ -221,6 +267,7 @@ impl Journal<'_> {
         put_mark(&mut batch, self.table, 0, &[], Some(&[]));
         delete(JOURNAL_STATES, batch)?;
         self.state().is_on.store(false, Ordering::Release);
+        self.state.hashes.lock().trim(self.id(), u64::MAX);
         self.shared.shards.wait_for_commits();
         Ok(delete(JOURNALS, Batch::new())?)
     }

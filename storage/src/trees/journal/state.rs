@@ -45,6 +45,8 @@ pub(super) struct Progress {
     pub refreshed_bytes: u64,
     /// For each other replica, the offset before which it needs no records.
     pub released: BTreeMap<HostId, u64>,
+    /// The number of other replicas, as of the last background step.
+    pub peer_count: usize,
 }
 
 impl JournalState {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use starling_planted::{Flaw, Limit, limit};
-use starling_ring::HostId;
+use starling_ring::{HostId, Token};
 
 use super::Journal;
 use super::invalidation::CHUNK_BYTES;
@@ -35,6 +35,15 @@ impl Journal<'_> {
         self.shared.windows.parts_of(self.table).map(bytes_of).sum()
     }
 
+    /// Whether the table has no stored rows or headers.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    #[doc(hidden)]
+    pub fn is_table_empty(&self) -> Result<bool, StoreError> {
+        Ok(!self.shared.has_data_in(self.table, Token::MIN, Token::MAX)?)
+    }
+
     /// Whether a journal of this size is above the table's limit.
     pub fn exceeds_limit(&self, size_bytes: u64) -> bool {
         size_bytes > limit(Limit::KnownLeaves, LIMIT_MIN_KIB) << 10 && size_bytes > self.file_bytes() / TABLE_SHARE
@@ -49,8 +58,12 @@ impl Journal<'_> {
         self.shared.check_table(self.table)?;
         let offsets = self.offsets();
         let (released, applied) = {
-            let progress = self.state().progress.lock();
-            (peers.iter().map(|peer| progress.released.get(peer).copied()).min().flatten(), progress.applied)
+            let mut progress = self.state().progress.lock();
+            progress.peer_count = peers.len();
+            // The search ends at the first peer that needs all records, which is the first peer for an idle table.
+            let later = |peer| progress.released.get(peer).copied().filter(|offset| *offset > offsets.start);
+            let released = peers.iter().try_fold(u64::MAX, |lowest, peer| Some(lowest.min(later(peer)?)));
+            (released.filter(|_| !peers.is_empty()), progress.applied)
         };
         let size_bytes = offsets.end - offsets.start;
         let dropped_bytes = if self.exceeds_limit(size_bytes) { size_bytes / 4 } else { 0 };
@@ -85,6 +98,7 @@ impl Journal<'_> {
         Progress::store(self.table, [floor, applied, offsets.end], &mut batch);
         self.shared.engine.write(batch, Durability::NoSync)?;
         self.state().progress.lock().floor = floor;
+        self.state.hashes.lock().trim(self.id(), floor);
         Ok(())
     }
 }

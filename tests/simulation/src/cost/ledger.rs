@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
+use super::{Bill, Item};
+
 /// The cause of some work. It also pays for the work that its messages cause on other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Payer {
@@ -62,9 +64,16 @@ struct State {
     /// The payer of each scheduled event, by the event's number.
     events: BTreeMap<u64, Payer>,
     costs: Costs,
+    /// Set if the ledger also keeps the costs of each node.
+    bill: Option<Bill>,
 }
 
 impl Ledger {
+    /// A ledger that also keeps the costs of each node.
+    pub fn itemised() -> Self {
+        Ledger(Mutex::new(State { bill: Some(Bill::default()), ..State::default() }))
+    }
+
     pub fn set_payer(&self, payer: Payer) {
         self.0.lock().payer = payer;
     }
@@ -80,11 +89,23 @@ impl Ledger {
         state.payer = state.events.remove(&event).unwrap_or_default();
     }
 
-    pub fn charge(&self, activity: Activity, count: usize, bytes: usize) {
+    /// Charges a node's work to the present payer, whom `item` gets.
+    pub fn charge(&self, node: usize, item: impl FnOnce(Payer) -> Item, count: usize, bytes: usize) {
         let state = &mut *self.0.lock();
+        let item = item(state.payer);
+        state.bill.iter_mut().for_each(|bill| bill.add(node, item, count, bytes));
+        let activity = match item {
+            Item::Sent(_) => Activity::Sent,
+            Item::JournalRead | Item::RowsRead(_) | Item::KeysRead(_) => Activity::Read,
+            Item::Written(_) => Activity::Written,
+        };
         let amount = state.costs.entry((state.payer, activity)).or_default();
         amount.count += count as u64;
         amount.bytes += bytes as u64;
+    }
+
+    pub fn take_bill(&self) -> Bill {
+        self.0.lock().bill.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     pub fn take(&self) -> Costs {

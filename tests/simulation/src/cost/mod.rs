@@ -1,5 +1,6 @@
 //! Counts the keys and bytes that requests and background jobs read, write and send. See docs/SIMULATION.md.
 
+mod bill;
 mod engine;
 mod ledger;
 
@@ -7,6 +8,8 @@ use starling_assembly::Node;
 use starling_assembly::background::{NodeJob, Step};
 use starling_storage::store::IndexStep;
 
+#[doc(hidden)]
+pub use bill::{Bill, Item, Topic};
 pub(crate) use engine::Metered;
 pub(crate) use ledger::Ledger;
 pub use ledger::{Activity, Amount, Costs, Payer};

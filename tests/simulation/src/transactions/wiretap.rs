@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use starling_message::{BatchLogRequest, PartitionStep, PeerMessage, ReplicaRequest, ReplyTo, SyncAsk, SyncMessage};
 
 use super::profile::Profile;
+use crate::cost::Topic;
 use crate::world::{Event, Phase, World};
 
 /// The step of a protocol that a message belongs to. An answer belongs to the step of its request.
@@ -183,6 +184,7 @@ impl World {
             PeerMessage::Answer { reply_to, .. } => steps.get(&(to, *reply_to)).copied().unwrap_or(Step::Write),
             PeerMessage::AfterSnapshot(marked) => return self.envelope(from, to, &marked.open()?, size_bytes),
             PeerMessage::Sync(_) => Step::Repair,
+            PeerMessage::Admin(_) if Topic::of(message) == Topic::Repair => Step::Repair,
             PeerMessage::Cluster(..) => Step::Log,
             PeerMessage::Gossip { .. } | PeerMessage::Clock(_) | PeerMessage::Admin(_) | PeerMessage::Trace(_) => {
                 Step::Gossip

@@ -5,6 +5,7 @@ mod cost;
 mod coverage;
 mod indexes;
 mod journals;
+mod large;
 mod log;
 mod mixed;
 mod movement_pace;

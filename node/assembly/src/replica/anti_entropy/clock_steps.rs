@@ -1,4 +1,5 @@
 //! Notices when this node's wall clock is set to another time, and takes back the purge horizons that it has left in the future.
+//! Otherwise repair would not see new tombstones.
 //!
 //! Repair measures by the monotonic clock. After a step forwards, an old result would seem to cover writes that came later. So the
 //! repair watermark uses only sessions that began after the last step.

@@ -119,8 +119,8 @@ impl Hasher {
             if is_planted(Bug::HashByTheClock) {
                 let _ = trees.raise_purge_horizon(table, context.wall_s());
             }
-            let placement = cluster.table(table.id).and_then(|known| cluster.written_placement(&known.keyspace));
-            let ranges = placement.map(|placement| shared_ranges(cluster, placement, cluster.local_index));
+            let ranges =
+                cluster.table_ranges(table.id).map(|ranges| shared_ranges(cluster, ranges, cluster.local_index));
             match trees.begin_rehash(table, &ranges.unwrap_or_default()) {
                 Ok(Some(pass)) => self.pass = Some((pass, tick.began_us)),
                 Ok(None) => {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use starling_cluster::LogPosition;
 use starling_planted::{Bug, is_planted};
@@ -27,10 +28,18 @@ pub(crate) struct Journals {
     /// The table that has had the last step of the round in flight.
     last: Option<TableRef>,
     next_round_us: u64,
+    growth: CachedGrowth,
+}
+
+/// By how much the cached journals have grown since their last early repair, in bytes, as far as the round in flight has seen.
+#[derive(Default)]
+struct CachedGrowth {
+    total_bytes: u64,
+    largest: Option<(u64, TableRef)>,
 }
 
 struct JournaledTable {
-    peers: BTreeSet<HostId>,
+    peers: Arc<BTreeSet<HostId>>,
     /// The journal's end when its growth has last made a repair due.
     requested_at: u64,
 }
@@ -47,15 +56,18 @@ impl Journals {
         }
         let mut tables = BTreeMap::new();
         for keyspace in cluster.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
-            let placement = cluster.written_placement(&keyspace.name).filter(|_| !is_off);
-            let peers = placement.map(|placement| peers(cluster, placement)).unwrap_or_default();
+            let ranges = cluster.ranges(&keyspace.name).filter(|_| !is_off);
+            let peers = Arc::new(ranges.map(|ranges| peers(cluster, ranges)).unwrap_or_default());
             for table in keyspace.stored_tables() {
                 if peers.is_empty() {
                     trees.journal(table).map_or(Ok(()), |journal| journal.stop())?;
                     continue;
                 }
-                unless_gone(trees.start_journal(table, tick.context.platform.random() | 1))?;
-                let requested_at = self.tables.get(&table).map_or(0, |known| known.requested_at);
+                let known = self.tables.get(&table);
+                if known.is_none() || trees.journal(table).is_none() {
+                    unless_gone(trees.start_journal(table, tick.context.platform.random() | 1))?;
+                }
+                let requested_at = known.map_or(0, |known| known.requested_at);
                 tables.insert(table, JournaledTable { peers: peers.clone(), requested_at });
             }
         }
@@ -74,9 +86,13 @@ impl Journals {
         {
             let Some(journal) = tick.context.store.trees().journal(table) else { continue };
             let offsets = journal.offsets();
-            if journal.exceeds_limit(GROWTH_SHARE * offsets.end.saturating_sub(known.requested_at.max(offsets.start))) {
+            let grown_bytes = offsets.end.saturating_sub(known.requested_at.max(offsets.start));
+            if journal.exceeds_limit(GROWTH_SHARE * grown_bytes) {
                 known.requested_at = offsets.end;
                 tick.shared.repairs.make_due(tick.began_us, table);
+            } else if grown_bytes > 0 && journal.is_cached() {
+                self.growth.total_bytes += grown_bytes;
+                self.growth.largest = self.growth.largest.max(Some((grown_bytes, table)));
             }
             self.last = Some(table);
             if unless_gone(journal.maintain(&known.peers))? {
@@ -84,10 +100,24 @@ impl Journals {
             }
         }
         self.last = None;
+        self.relieve_cache(tick);
         if after.is_none() {
             self.next_round_us = tick.began_us + ROUND_INTERVAL_US;
         }
         Ok(after.is_some())
+    }
+
+    /// Has the busiest table repaired while the new entries of all tables still fit into the cache of hashes. Otherwise the session
+    /// with each peer would read the journal again. A cached entry has about half the size of a stored entry.
+    fn relieve_cache(&mut self, tick: &Tick) {
+        let (growth, trees) = (std::mem::take(&mut self.growth), tick.context.store.trees());
+        if let Some((_, table)) = growth.largest
+            && growth.total_bytes > trees.hash_cache_bytes().1 as u64 / 2
+            && let Some((known, journal)) = self.tables.get_mut(&table).zip(trees.journal(table))
+        {
+            known.requested_at = journal.offsets().end;
+            tick.shared.repairs.make_due(tick.began_us, table);
+        }
     }
 }
 

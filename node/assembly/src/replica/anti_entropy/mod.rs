@@ -6,7 +6,7 @@
 //! | subject | state that only steps use | state that other threads use too |
 //! | --- | --- | --- |
 //! | [`range_transfer`] to new replicas | `RangeReceiver`, `RangeSender` | `TransferProgress` |
-//! | [`repair`] sessions | `Initiator`, `RepairTriggers`, `ReturnWatch` | `SharedRepairState`, `RowApplier` |
+//! | [`repair`] sessions | `PairPlan`, `Initiator`, `SurveyResponder`, `RepairTriggers`, `ReturnWatch` | `SharedRepairState`, `RowApplier` |
 //! | [`journals`] | `Journals` | |
 //! | [`hashing`] and [`refreshing`] the Merkle trees | `Hasher` | |
 //! | [`scrub`] and verify | `Scrubber` | `VerifyQueue` |
@@ -47,6 +47,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use starling_coordinate::ReplicaResponse;
+use starling_message::repair::RepairMessage;
 use starling_message::{OperationId, ReplicaAnswer, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage};
 use starling_planted::{Limit, limit};
 use starling_ring::{HostId, Token};
@@ -59,8 +60,9 @@ use super::resync::Resync;
 use crate::shared::background::{NodeJob, POLL_INTERVAL, Step, left};
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
+use crate::shared::mailbox::Mailbox;
 use catch_up::CatchUp;
-use inbox::{INBOX_MAX, SyncInbox, send_answer};
+use inbox::{INBOX_MAX, SyncInbox, send_answer, send_message};
 pub use metrics::{AntiEntropyMetrics, Effort};
 pub use operator::{AntiEntropyStatus, RepairProgress};
 pub(super) use range_transfer::TransferredRange;
@@ -102,6 +104,7 @@ impl AntiEntropy {
     ) -> Self {
         let shared = Shared {
             repair_inbox: SyncInbox::new(context.platform.clone(), NodeJob::Repair),
+            survey_inbox: Mailbox::new(context.platform.clone(), NodeJob::Repair),
             sender_inbox: SyncInbox::new(context.platform.clone(), NodeJob::StreamOut),
             receiver_inbox: SyncInbox::new(context.platform.clone(), NodeJob::StreamIn),
             repairs: SharedRepairState::new(context.clone()),
@@ -206,6 +209,34 @@ impl AntiEntropy {
                     self.metrics.dropped.fetch_add(1, Ordering::Relaxed);
                 }
                 return;
+            }
+        }
+        context.platform.wake_job(NodeJob::Repair);
+    }
+
+    /// Takes another node's message about the repair of many tables.
+    pub(crate) fn on_repair_message(&self, from: HostId, message: RepairMessage) {
+        let Shared { context, repairs, survey_inbox, .. } = &self.shared;
+        let Some(cluster) = context.cluster_state() else { return };
+        let table_ref = |(id, incarnation)| TableRef { id: TableId(id), incarnation };
+        match message {
+            RepairMessage::Survey { number, .. } if self.shared.is_off(&cluster) => {
+                // The initiator then begins sessions, which get the reason.
+                let refusal = RepairMessage::Verdicts { number, receipt: 0, verdicts: Vec::new() };
+                return send_message(context, &cluster, from, refusal);
+            }
+            _ if self.shared.is_off(&cluster) => return,
+            RepairMessage::Soon(tables) => {
+                tables.into_iter().for_each(|table| repairs.on_repair_soon(table_ref(table)))
+            }
+            RepairMessage::Hurry { tables, age_ms } => {
+                tables.into_iter().for_each(|table| repairs.on_repair_now(from, table_ref(table), age_ms));
+            }
+            RepairMessage::Back => repairs.schedule_now(context.now().us, |pair| pair.peer == from),
+            RepairMessage::Survey { .. } | RepairMessage::Verdicts { .. } | RepairMessage::Confirmed { .. } => {
+                if !survey_inbox.offer((from, message), limit(Limit::RepairInbox, INBOX_MAX)) {
+                    self.metrics.dropped.fetch_add(1, Ordering::Relaxed);
+                }
             }
         }
         context.platform.wake_job(NodeJob::Repair);

@@ -42,7 +42,13 @@ impl AntiEntropy {
 
     /// For each of this node's ranges of each table: when its replicas were last in sync, and what repairing it cost.
     pub fn ranges(&self) -> Vec<RangeInSync> {
-        self.shared.repairs.ranges()
+        self.ranges_of(|_| true)
+    }
+
+    /// Like [`AntiEntropy::ranges`], for some tables.
+    #[doc(hidden)]
+    pub fn ranges_of(&self, which: impl Fn(TableRef) -> bool) -> Vec<RangeInSync> {
+        self.shared.repairs.ranges(which)
     }
 
     /// The tables whose ranges are being streamed to this node, because it is becoming a replica of them.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use starling_cluster::LogPosition;
 use starling_message::Fence;
 use starling_planted::{Bug, is_planted};
+use starling_repair::sync::Partner;
 use starling_ring::HostId;
-use starling_ring::placement::Placement;
 use starling_storage::trees::Interval;
 
 use crate::shared::cluster_state::{ClusterState, Ranges};
@@ -15,15 +15,20 @@ pub(super) fn is_alive(cluster: &ClusterState, host: HostId) -> bool {
     cluster.topology().index_of(host).is_some_and(|index| cluster.is_alive(index))
 }
 
+/// The rules for the repair of this node with another member.
+pub(super) fn partner(cluster: &ClusterState, host: HostId) -> Partner {
+    Partner::new(cluster.local, host, cluster.metadata.format_version)
+}
+
 pub(super) fn live_members(cluster: &ClusterState) -> BTreeSet<HostId> {
     let members = cluster.topology().members().iter().zip(0..);
     members.filter(|(_, index)| cluster.is_alive(*index)).map(|(member, _)| member.host_id).collect()
 }
 
 /// The other members that are replicas of at least one of this node's ranges.
-pub(super) fn peers(cluster: &ClusterState, placement: &Placement) -> BTreeSet<HostId> {
-    let ranges = placement.ranges().filter(|(.., replicas)| replicas.contains(&cluster.local_index));
-    let indexes: BTreeSet<u16> = ranges.flat_map(|(.., replicas)| replicas.iter().copied()).collect();
+pub(super) fn peers(cluster: &ClusterState, ranges: &Ranges) -> BTreeSet<HostId> {
+    let own = ranges.of_member(cluster.local_index).iter();
+    let indexes: BTreeSet<u16> = own.flat_map(|(.., replicas)| replicas.iter().copied()).collect();
     let others = indexes.into_iter().filter(|index| *index != cluster.local_index);
     others.filter_map(|index| Some(cluster.topology().member(index)?.host_id)).collect()
 }
@@ -35,17 +40,13 @@ pub(super) fn shared_since(cluster: &ClusterState, ranges: &Ranges, peer: HostId
 
 /// The ranges that both this node and the member with index `peer` are replicas of. This node's own index gives all
 /// its ranges.
-pub(super) fn shared_ranges(cluster: &ClusterState, placement: &Placement, peer: u16) -> Vec<Interval> {
-    let mut ranges = placement.scan_ranges();
-    if is_planted(Bug::SyncFormerOwners) {
-        ranges
-            .iter_mut()
-            .filter(|(.., replicas)| replicas.len() == 4)
-            .for_each(|(.., replicas)| *replicas = &replicas[..3]);
-    }
-    let ranges = ranges.into_iter();
-    let shared = ranges.filter(|(.., replicas)| replicas.contains(&cluster.local_index) && replicas.contains(&peer));
-    shared.map(|(start, end, _)| Interval::of_tokens(start, end)).collect()
+pub(super) fn shared_ranges(cluster: &ClusterState, ranges: &Ranges, peer: u16) -> Vec<Interval> {
+    let is_shared = |replicas: &[u16]| {
+        let replicas = if replicas.len() == 4 && is_planted(Bug::SyncFormerOwners) { &replicas[..3] } else { replicas };
+        replicas.contains(&cluster.local_index) && replicas.contains(&peer)
+    };
+    let shared = ranges.of_member(cluster.local_index).iter().filter(|(.., replicas)| is_shared(replicas));
+    shared.map(|(start, end, _)| Interval::of_tokens(*start, *end)).collect()
 }
 
 /// Whether a moving range waits until this node is in sync with another replica.

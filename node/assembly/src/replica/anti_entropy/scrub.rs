@@ -216,7 +216,7 @@ fn check_leaves(tick: &mut Tick, Cursor { table, at }: Cursor) -> Option<Cursor>
             }
             if !progress.changed.is_empty() {
                 shared.repairs.schedule_now(began_us, |pair| pair.table == table);
-                notify_all(context, cluster, table, &SyncAsk::Hurry { age_ms: 0 });
+                notify_all(context, cluster, &[table], &SyncAsk::Hurry { age_ms: 0 });
             }
             progress.resume.map(|at| Cursor { table, at })
         }

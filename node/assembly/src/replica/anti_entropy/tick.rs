@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use starling_message::repair::RepairMessage;
 use starling_message::{Fence, ReplicaAnswer, ReplicaFailure, SyncAnswer};
 use starling_ring::HostId;
 use starling_storage::engine::Durability;
@@ -24,6 +25,7 @@ use crate::replica::resync::Resync;
 use crate::shared::background::NodeJob;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
+use crate::shared::mailbox::Mailbox;
 use crate::shared::reply::refused;
 
 /// Number of metadata keys that [`delete_stale_keys`] reads at a time.
@@ -37,6 +39,7 @@ pub(crate) struct Shared {
     pub resync: Arc<Resync>,
     pub batch_log: Arc<BatchLog>,
     pub repair_inbox: SyncInbox,
+    pub survey_inbox: Mailbox<(HostId, RepairMessage)>,
     pub sender_inbox: SyncInbox,
     pub receiver_inbox: SyncInbox,
     pub repairs: SharedRepairState,

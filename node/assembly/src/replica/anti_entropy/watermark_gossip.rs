@@ -82,8 +82,9 @@ impl WatermarkGossip {
         }
         let believed = |at_s: u64| context.watermark.believed(at_s, now_s);
         let holders = || self.holders.1.iter();
-        let earliest =
-            || holders().flat_map(|holders| holders.earliest_times(&table_times, metadata.position, believed));
+        let earliest = holders().flat_map(|holders| holders.earliest_times(&table_times, metadata.position, believed));
+        let earliest = Vec::from_iter(earliest);
+        let earliest = || earliest.iter().copied();
         gossiped.insert(context.local, Some(own_s));
         let latest_s = earliest().map(|(_, at_s)| at_s).chain(gossiped.values().copied().min().flatten()).max();
         let latest = [context.clock.latest_stored(), context.clock.last_stamp()];
@@ -223,8 +224,8 @@ fn in_sync_times(tick: &Tick, gossiped: &BTreeMap<HostId, Option<u64>>, since_us
     if !tick.context.settings.anti_entropy_enabled {
         return BTreeMap::new();
     }
-    let runs_repair = |peer: HostId| gossiped.get(&peer) != Some(&Some(REPAIR_DISABLED));
-    let oldest = tick.shared.repairs.oldest_in_sync_us(runs_repair);
+    let without_repair = gossiped.iter().filter(|(_, at_s)| **at_s == Some(REPAIR_DISABLED));
+    let oldest = tick.shared.repairs.oldest_in_sync_us(&without_repair.map(|(host, _)| *host).collect());
     let (wall_ms, now_us) = (tick.context.wall_ms(), tick.context.now().us);
     let wall_s = |at_us: u64| wall_ms.saturating_sub(now_us.saturating_sub(at_us) / 1_000) / 1_000;
     let in_sync_s = |at_us: Option<u64>| at_us.filter(|at_us| *at_us >= since_us).map_or(NEVER_IN_SYNC, wall_s);

@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use starling_cluster::LogPosition;
-use starling_message::{Fence, SyncAnswer, SyncAsk, SyncMessage};
+use starling_message::repair::RepairMessage;
+use starling_message::{Fence, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage};
 use starling_repair::schedule::Pair;
 use starling_repair::sync::SyncScope;
 use starling_ring::HostId;
@@ -14,8 +15,8 @@ use super::hashing::Hasher;
 use super::inbox::send_answer;
 use super::journals::Journals;
 use super::range_transfer::blocks_repair;
-use super::repair::{Initiator, RepairTriggers, ReturnWatch, responder};
-use super::replicas::is_repair_awaited;
+use super::repair::{Initiator, PairPlan, RepairTriggers, ReturnWatch, SurveyResponder, responder};
+use super::replicas::{is_repair_awaited, partner};
 use super::scrub::Scrubber;
 use super::tick::Tick;
 use super::watermark_gossip::WatermarkGossip;
@@ -37,7 +38,9 @@ const DISK_FAILURE_PAUSE_US: u64 = 1_000_000;
 pub(super) struct Worker {
     hasher: Hasher,
     journals: Journals,
+    pairs: PairPlan,
     initiator: Initiator,
+    surveys: SurveyResponder,
     triggers: RepairTriggers,
     returns: ReturnWatch,
     pub scrubber: Scrubber,
@@ -106,7 +109,7 @@ impl Worker {
         let Tick { cluster, shared, began_us, .. } = *tick;
         self.returns.follow_liveness(tick);
         shared.catch_up.step(tick, &mut self.triggers);
-        let has_handled = self.drain_inbox(tick);
+        let has_handled = self.drain_inbox(tick) | self.drain_surveys(tick);
         shared.repairs.repeat_manual_repairs(cluster, began_us);
         let has_hashed = self.hasher.step(tick);
         let has_repaired = self.initiator.step(tick, &mut self.hasher);
@@ -131,7 +134,8 @@ impl Worker {
             let is_first = self.planned_for == LogPosition::ZERO;
             self.planned_for = cluster.metadata.position;
             self.is_repair_awaited = is_repair_awaited(cluster);
-            shared.repairs.rebuild_pairs(cluster, is_first, began_us);
+            self.pairs.follow_cluster_state(&shared.repairs, cluster, is_first, began_us);
+            self.initiator.forget_removed_pairs(&shared.repairs);
             self.hasher.follow_cluster_state(tick);
             self.triggers.forget_dropped_tables(tick);
         }
@@ -162,6 +166,29 @@ impl Worker {
         has_handled
     }
 
+    /// Like [`Worker::drain_inbox`], for the messages of surveys.
+    fn drain_surveys(&mut self, tick: &Tick) -> bool {
+        let messages = tick.shared.survey_inbox.take();
+        let has_messages = !messages.is_empty();
+        for (from, message) in messages {
+            match message {
+                RepairMessage::Survey { number, position, tables } => {
+                    self.surveys.on_survey(tick, (from, number), position, &tables);
+                }
+                RepairMessage::Verdicts { number, receipt, verdicts } => {
+                    self.initiator.on_verdicts(tick, (from, number), receipt, &verdicts);
+                }
+                RepairMessage::Confirmed { receipt, withdrawn } => {
+                    self.surveys.on_confirmed(tick, from, receipt, &withdrawn);
+                }
+                RepairMessage::Soon(_) | RepairMessage::Hurry { .. } | RepairMessage::Back => {
+                    debug_assert!(false, "`on_repair_message` does not put these messages into the inbox");
+                }
+            }
+        }
+        has_messages
+    }
+
     /// Handles a peer's request. Returns the response; `None` if it is sent later or the request has none.
     fn on_request(
         &mut self,
@@ -176,6 +203,12 @@ impl Worker {
             return Some(refusal);
         }
         let answer = match ask {
+            // One of the two nodes has yet to learn of a new format version. Two initiators would overwrite each other's sync points.
+            SyncAsk::Prepare { .. } | SyncAsk::Compare(_)
+                if partner(tick.cluster, from).is_led_by(tick.cluster.local) =>
+            {
+                Ok(Some(SyncAnswer::Refused(ReplicaFailure::Behind)))
+            }
             SyncAsk::Prepare { .. } if blocks_repair(tick)(Pair { table, peer: from }) => Ok(Some(SyncAnswer::NotYet)),
             SyncAsk::Prepare { age_ms } => responder::prepare(tick, &mut self.hasher, scope, age_ms).map(Some),
             SyncAsk::Compare(request) => responder::compare(tick, &mut self.hasher, (from, number), scope, &request),

@@ -15,7 +15,7 @@ use starling_cluster::ownership::RangeHistory;
 use starling_cluster::{Cluster, LogPosition, Metadata};
 use starling_query::plan::ViewPlan;
 use starling_query::system::with_system;
-use starling_ring::placement::Placement;
+use starling_ring::placement::{Placement, ReplicationStrategy};
 use starling_ring::topology::{Topology, TopologyError};
 use starling_ring::{HostId, Token};
 use starling_sharded_lock::ShardedLock;
@@ -50,11 +50,14 @@ struct Layout {
 /// The replicas of a keyspace's token ranges, and when they last changed.
 pub(crate) struct Ranges {
     replicas: RangeReplicas,
+    replication: ReplicationStrategy,
     pub history: RangeHistory,
     /// The ranges whose replicas are being changed, in token order.
     movements: Vec<RangeMovement>,
     /// The indexes of the members that are replicas of some range, once somebody has asked.
     holders: OnceLock<BTreeSet<u16>>,
+    /// [`Ranges::of_member`], likewise.
+    own: OnceLock<Vec<(Token, Token, Vec<u16>)>>,
     /// [`Ranges::shared_since`] of each peer, likewise.
     shared_since: OnceLock<BTreeMap<u16, LogPosition>>,
 }
@@ -75,13 +78,20 @@ impl Ranges {
         self.holders.get_or_init(|| self.written().ranges().flat_map(|(.., replicas)| replicas).copied().collect())
     }
 
+    /// The ranges that this node takes writes for, in token order, each with all its replicas. `local` is this node's index.
+    pub fn of_member(&self, local: u16) -> &[(Token, Token, Vec<u16>)] {
+        self.own.get_or_init(|| {
+            let own = self.written().scan_ranges().into_iter().filter(|(.., replicas)| replicas.contains(&local));
+            own.map(|(start, end, replicas)| (start, end, replicas.to_vec())).collect()
+        })
+    }
+
     /// The last log entry that changed the replicas of any range that this node shares with a peer. `local` is this node's index.
     pub fn shared_since(&self, local: u16, peer: u16) -> LogPosition {
         let by_peer = self.shared_since.get_or_init(|| {
-            let (mut by_peer, mut ranges) = (BTreeMap::new(), self.written().scan_ranges());
-            ranges.retain(|(.., replicas)| replicas.contains(&local));
-            for (start, end, replicas) in ranges {
-                let changed = self.history.changed_within(start, end);
+            let mut by_peer = BTreeMap::new();
+            for (start, end, replicas) in self.of_member(local) {
+                let changed = self.history.changed_within(*start, *end);
                 for replica in replicas {
                     let last = by_peer.entry(*replica).or_insert(changed);
                     *last = changed.max(*last);
@@ -134,19 +144,45 @@ pub struct ClusterState {
     alive: Vec<bool>,
 }
 
+/// The ranges of each keyspace. A placement walks the whole ring, so keyspaces with the same replication and history share their ranges, and
+/// keep them for as long as the ring stays the same.
+fn ranges_by_keyspace(
+    metadata: &Metadata,
+    topology: &Topology,
+    schema: &Schema,
+    previous: Option<&Layout>,
+) -> BTreeMap<String, Arc<Ranges>> {
+    let previous = previous.filter(|previous| previous.topology.members() == topology.members());
+    let (mut ranges, no_history) = (BTreeMap::<String, Arc<Ranges>>::new(), RangeHistory::default());
+    let mut last: Option<Arc<Ranges>> = None;
+    for Keyspace { name, replication, .. } in schema.keyspaces.values().map(Arc::as_ref) {
+        let history = metadata.ownership.get(name).unwrap_or(&no_history);
+        let movements = metadata.movements.get(name).map_or(&[][..], Vec::as_slice);
+        let mut known = previous.and_then(|previous| previous.ranges.get(name)).into_iter().chain(&last);
+        let same = known.find(|known| {
+            known.replication == *replication && known.history == *history && known.movements == movements
+        });
+        let of_keyspace = same.cloned().unwrap_or_else(|| {
+            Arc::new(Ranges {
+                replicas: metadata.range_replicas(topology, name, replication),
+                replication: replication.clone(),
+                history: history.clone(),
+                movements: movements.to_vec(),
+                holders: OnceLock::new(),
+                own: OnceLock::new(),
+                shared_since: OnceLock::new(),
+            })
+        });
+        ranges.insert(name.clone(), last.insert(of_keyspace).clone());
+    }
+    ranges
+}
+
 impl Layout {
     fn new(metadata: &Metadata, previous: Option<&ClusterState>) -> Result<Self, TopologyError> {
         let topology = metadata.topology()?;
         let schema = Arc::new(with_system(&metadata.schema));
-        let ranges_of = |keyspace: &Keyspace| Ranges {
-            replicas: metadata.range_replicas(&topology, &keyspace.name, &keyspace.replication),
-            history: metadata.ownership.get(&keyspace.name).cloned().unwrap_or_default(),
-            movements: metadata.movements.get(&keyspace.name).cloned().unwrap_or_default(),
-            holders: OnceLock::new(),
-            shared_since: OnceLock::new(),
-        };
-        let ranges: BTreeMap<String, Arc<Ranges>> =
-            schema.keyspaces.values().map(|k| (k.name.clone(), Arc::new(ranges_of(k)))).collect();
+        let ranges = ranges_by_keyspace(metadata, &topology, &schema, previous.map(|previous| &*previous.layout));
         let of_table = |table: &Arc<Table>| Some((table.table.id, ranges.get(&table.keyspace)?.clone()));
         let captured: Vec<Arc<Table>> = schema.tables().filter(|table| table.stream.is_some()).cloned().collect();
         let stored = metadata.schema.stored_tables();
@@ -190,6 +226,11 @@ impl ClusterState {
     /// A node's address for the log, or its host id if it is no member.
     pub(crate) fn node_name(&self, host: HostId) -> String {
         self.metadata.node(host).map_or_else(|| host.to_string(), |member| member.listen_address.to_string())
+    }
+
+    /// Whether each member is alive, by its index.
+    pub(crate) fn liveness(&self) -> &[bool] {
+        &self.alive
     }
 
     /// A table's name for the log, as `keyspace.table`.

@@ -3,7 +3,7 @@
 //! Nodes can only compare their clocks with each other. If most clocks are ahead, the watermarks follow them. Once the
 //! clocks are corrected, new writes would be older than such a watermark, and would count as repaired. So the node
 //! forgets its watermarks, and repair establishes them again. The node still refuses the ballots whose Paxos state it
-//! may have purged.
+//! may have purged. Only a node whose clock agrees with another node's does that. It also ignores in-sync times from the future.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,9 +1,12 @@
 //! Samples of the calls of the admin API between nodes.
 
 use bytes::Bytes;
+use starling_cluster::LogPosition;
 use starling_format::{FormatVersion, record};
+use starling_message::repair::{RepairMessage, SurveyedTable, Verdict};
 use starling_message::workload::{NodeLoad, RoleLoad, WorkloadMessage};
 use starling_message::{AdminMessage, Lane, LaterMessage, Payload, PeerMessage};
+use starling_repair::sync::{Agreement, Claim};
 
 /// One sample of each message that `version` has.
 pub fn messages(version: FormatVersion) -> Vec<PeerMessage> {
@@ -17,7 +20,23 @@ pub fn messages(version: FormatVersion) -> Vec<PeerMessage> {
     let workloads =
         [WorkloadMessage::Load(NodeLoad { is_saturated: true, roles }), WorkloadMessage::Charges(vec![(7, 9)])];
     let enclosed = workloads.iter().filter_map(|message| message.enclose(version));
-    [request, response].into_iter().map(PeerMessage::Admin).chain(enclosed).collect()
+    let repair = repair_messages().into_iter().filter_map(|message| LaterMessage::Repair(message).enclose(version));
+    [request, response].into_iter().map(PeerMessage::Admin).chain(enclosed).chain(repair).collect()
+}
+
+fn repair_messages() -> [RepairMessage; 6] {
+    let claims = [Claim::Idle(7), Claim::Small { sum: 8, run: 10, end: 11 }];
+    let tables = claims.map(|claim| SurveyedTable { table: (1_024, 2), changed_at: LogPosition::ZERO, claim });
+    let in_sync = [Agreement::Idle, Agreement::Small { run: 12, end: 13 }].map(Verdict::InSync);
+    let verdicts = [in_sync, [Verdict::NeedsSession, Verdict::NotYet]].concat();
+    [
+        RepairMessage::Survey { number: 4, position: LogPosition::ZERO, tables: tables.to_vec() },
+        RepairMessage::Verdicts { number: 4, receipt: 6, verdicts },
+        RepairMessage::Confirmed { receipt: 6, withdrawn: vec![2] },
+        RepairMessage::Soon(vec![(1_024, 2)]),
+        RepairMessage::Hurry { tables: vec![(1_024, 2)], age_ms: 5 },
+        RepairMessage::Back,
+    ]
 }
 
 pub fn name(message: &AdminMessage) -> &'static str {

@@ -17,6 +17,7 @@ use starling_cluster::{
     Change, Cluster, ClusterConfig, Departure, Entry, EntryId, Identity, Metadata, Records, StoredLog, journal,
 };
 use starling_cql_lite::parser::parse_statement;
+use starling_format::FormatVersion;
 use starling_message::{ClockMessage, ClusterMessage, Destination, PeerMessage, ReplicaFailure, SenderState, Stamped};
 use starling_query::ddl::apply;
 use starling_query::plan::{BoundValue, BoundValues};
@@ -148,7 +149,12 @@ fn statement(metadata: &Metadata, text: &str) -> Entry {
 
 impl Lone {
     pub fn start() -> Self {
+        Lone::in_format(FormatVersion::NEWEST)
+    }
+
+    pub fn in_format(version: FormatVersion) -> Self {
         let mut metadata = Metadata::found(Uuid::from_u128(7), "c".into(), member(1));
+        metadata.format_version = version;
         for number in [2, 3] {
             let joining = entry_after(&metadata, Change::Joining { member: member(number), replaces: None });
             metadata = metadata.apply(&joining).unwrap();
@@ -172,7 +178,12 @@ impl Lone {
             cluster_id_if_founding: Uuid::nil(),
             replaces: None,
         };
-        let cluster = Cluster::new(ClusterConfig::default(), identity, stored, 0);
+        let cluster = Cluster::new(
+            ClusterConfig { format_version_max: version, ..ClusterConfig::default() },
+            identity,
+            stored,
+            0,
+        );
         let engine = Arc::new(MemoryEngine::new(MemorySettings::default()));
         let settings = StoreSettings { header_filter_bytes: 16 << 10, ..StoreSettings::default() };
         let store = Arc::new(Store::open(engine, settings).unwrap());

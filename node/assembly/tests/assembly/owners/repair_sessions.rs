@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use starling_message::{Fence, PeerMessage, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage};
-use starling_repair::sync::{SyncScope, answer_peer};
+use starling_message::repair::RepairMessage;
+use starling_message::{Fence, LaterMessage, PeerMessage, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage};
+use starling_repair::sync::{JOURNALS_SINCE, SyncScope, answer_peer};
 use starling_ring::{ConsistencyLevel, HostId};
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
 use starling_storage::model::{TableId, TableRef};
@@ -22,9 +23,9 @@ fn wait_until_ready(lone: &Lone) {
     panic!("the node does not become ready");
 }
 
-/// A table with three replicas. This node initiates the sessions with both peers.
+/// A table with three replicas. In this format version there are no surveys, and this node initiates the sessions with both peers.
 fn with_three_replicas() -> (Lone, TableRef) {
-    let mut lone = Lone::start();
+    let mut lone = Lone::in_format(JOURNALS_SINCE);
     lone.decide("CREATE KEYSPACE r WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
     lone.decide("CREATE TABLE r.t (a int PRIMARY KEY)");
     wait_until_ready(&lone);
@@ -42,11 +43,25 @@ fn deliver(lone: &Lone, from: HostId, table: TableRef, ask: SyncAsk) {
 /// The peers and tables for which the node has requested an early repair since the last call.
 fn asked_to_repair_soon(lone: &Lone) -> Vec<(HostId, TableId)> {
     lone.node.anti_entropy.tick();
-    let of = |(to, message)| match message {
-        PeerMessage::Sync(SyncMessage::Ask { table, ask: SyncAsk::Soon, .. }) => Some((to, TableId(table.0))),
-        _ => None,
+    let of = |(to, message): (HostId, PeerMessage)| {
+        let tables = match (message.later(), message) {
+            (Some(Ok(LaterMessage::Repair(RepairMessage::Soon(tables)))), _) => tables,
+            (_, PeerMessage::Sync(SyncMessage::Ask { table, ask: SyncAsk::Soon, .. })) => vec![table],
+            _ => Vec::new(),
+        };
+        tables.into_iter().map(move |(id, _)| (to, TableId(id)))
     };
-    lone.sent().into_iter().filter_map(of).collect()
+    lone.sent().into_iter().flat_map(of).collect()
+}
+
+/// While a new format version spreads, both nodes of a pair may take themselves for its initiator.
+#[test]
+fn a_node_does_not_respond_to_a_peer_whose_sessions_it_initiates() {
+    let (lone, table) = with_three_replicas();
+    deliver(&lone, host(2), table, SyncAsk::Prepare { age_ms: 0 });
+    lone.node.anti_entropy.tick();
+    let refusal = SyncMessage::Answer { number: 1, answer: SyncAnswer::Refused(ReplicaFailure::Behind) };
+    assert!(lone.sent().contains(&(host(2), PeerMessage::Sync(refusal))));
 }
 
 /// The node that drops a hint does not initiate all the sessions that could deliver the write.
@@ -97,7 +112,7 @@ fn change_of_replicas_resets_the_in_sync_time() {
     assert_eq!(in_sync(&lone), 0);
 }
 
-/// During a session with one peer, another peer may raise this node's purge horizon.
+/// During a session with one peer, another peer or a purge may raise this node's purge horizon.
 #[test]
 fn raised_purge_horizon_applies_to_sessions_in_flight() {
     let (lone, table_ref) = with_three_replicas();
@@ -117,11 +132,8 @@ fn raised_purge_horizon_applies_to_sessions_in_flight() {
         lone.sent().into_iter().filter_map(of).collect()
     };
     lone.node.anti_entropy.compare_now(|compared| compared == table_ref);
-    let (second, number, before_s, fence, _) = asked().swap_remove(0);
-    let third = if second == host(2) { host(3) } else { host(2) };
-    let prepare = SyncAsk::Prepare { age_ms: 0 };
-    let prepare = SyncMessage::Ask { number: 1, table, purge_before_s: before_s + 5, fence, ask: prepare };
-    lone.node.on_peer_message(third, unstamped(PeerMessage::Sync(prepare)));
+    let (second, number, before_s, ..) = asked().swap_remove(0);
+    lone.store.trees().raise_purge_horizon(table_ref, before_s + 5).unwrap();
     let ready = SyncMessage::Answer { number, answer: SyncAnswer::Ready(before_s) };
     lone.node.on_peer_message(second, unstamped(PeerMessage::Sync(ready)));
     let then = asked();

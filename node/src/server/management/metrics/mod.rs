@@ -53,7 +53,7 @@ const PARTS: &[fn(&mut Page<'_>, &Reports) -> fmt::Result] = &[
     |page, of| transactions::write(page, &of.node),
     |page, of| streams::write(page, &of.node),
     |page, of| materialized_views::write(page, &of.node),
-    |page, of| repair::write(page, &of.node, &of.world.store),
+    |page, of| repair::write(page, &of.node, &of.world.store, &of.tables_with_metrics().0),
     |page, of| reads::write(page, &of.node, &of.world.readers),
     |page, of| reads::write_of_searches(page, &of.world.searchers),
     |page, of| reads::write_of_disk(page, &of.world.disk_readers),

@@ -1,12 +1,13 @@
 //! Anti-entropy: what was compared, what that moved and took, and how equal replicas are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
-use starling_assembly::Node;
+use starling_assembly::{Depth, Node};
 use starling_query::system::RangeInSync;
+use starling_storage::model::TableId;
 use starling_storage::store::Store;
 
 use super::page::Page;
@@ -17,7 +18,8 @@ fn value(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
+/// `shown` are the tables that have metrics of their own.
+pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store, shown: &BTreeSet<TableId>) -> fmt::Result {
     let figures = &node.anti_entropy.metrics;
     let ended = [("level", value(&figures.completed)), ("failed", value(&figures.failed))];
     page.counters(
@@ -34,7 +36,7 @@ pub(super) fn write(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Res
         moved.map(|(way, count)| ([("direction", way)], count)),
     )?;
     write_counters(page, node, store)?;
-    write_tables(page, node)?;
+    write_tables(page, node, shown)?;
     write_state(page, node, store)
 }
 
@@ -137,6 +139,9 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
         "Size of all journals. It grows while a replica is down, up to a limit.",
         journal_bytes,
     )?;
+    let (cached_bytes, limit_bytes) = store.trees().hash_cache_bytes();
+    let cache = Depth { now: cached_bytes as u64, limit: limit_bytes as u64 };
+    page.bounded("anti_entropy_journal_cache_bytes", "Size of the cached hashes of journal entries.", cache)?;
     page.gauge(
         "anti_entropy_due",
         "Repair sessions that are due and that this node leads. If this stays high, a round of repairs takes \
@@ -151,9 +156,9 @@ fn write_state(page: &mut Page<'_>, node: &Node, store: &Store) -> fmt::Result {
 }
 
 /// What there is of each table, all its ranges together.
-fn write_tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
+fn write_tables(page: &mut Page<'_>, node: &Node, shown: &BTreeSet<TableId>) -> fmt::Result {
     let mut tables: BTreeMap<(String, String), Vec<RangeInSync>> = BTreeMap::new();
-    for range in node.anti_entropy.ranges() {
+    for range in node.anti_entropy.ranges_of(|table| shown.contains(&table.id)) {
         tables.entry((range.keyspace.clone(), range.table.clone())).or_default().push(range);
     }
     let each = |value: fn(&RangeInSync) -> u64| {
@@ -178,7 +183,8 @@ fn write_tables(page: &mut Page<'_>, node: &Node) -> fmt::Result {
                 If that was days ago, a replica is down, or `starling admin repair status` shows the reason.";
     page.gauges("anti_entropy_table_last_in_sync_seconds", help, level)?;
     let cluster = node.cluster_state();
-    let watermarks = cluster.iter().flat_map(|cluster| cluster.user_tables()).map(|table| {
+    let all = cluster.iter().flat_map(|cluster| cluster.user_tables());
+    let watermarks = all.filter(|table| shown.contains(&table.table.id)).map(|table| {
         (
             [("keyspace", table.keyspace.as_str()), ("table", table.name.as_str())],
             node.table_watermark_s(table.table.id),

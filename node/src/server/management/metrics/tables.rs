@@ -15,8 +15,13 @@ fn labels(table: &Table) -> [(&'static str, String); 2] {
 
 pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
     let (cluster, statistics) = (reports.node.cluster_state(), reports.node.statistics());
-    let tables = cluster.iter().flat_map(|cluster| cluster.tables_and_views());
-    let tables: Vec<_> = tables
+    let (shown, omitted) = reports.tables_with_metrics();
+    page.gauge("metrics_tables_omitted", "Tables beyond `metrics_tables_max`.", omitted as u64)?;
+    let shown =
+        cluster.iter().flat_map(|cluster| cluster.tables_and_views()).filter(|table| shown.contains(&table.table.id));
+    let shown = Vec::from_iter(shown);
+    let tables: Vec<_> = shown
+        .iter()
         .map(|table| (labels(table), reports.survey.of(table), statistics.statements.table(table.table.id)))
         .collect();
     let gauges = [
@@ -44,10 +49,7 @@ pub(super) fn write(page: &mut Page<'_>, reports: &Reports) -> fmt::Result {
         });
         page.gauges(name, help, values)?;
     }
-    let windows = cluster
-        .iter()
-        .flat_map(|cluster| cluster.tables_and_views())
-        .map(|table| (labels(table), reports.world.store.window_count(table.table).0 as u64));
+    let windows = shown.iter().map(|table| (labels(table), reports.world.store.window_count(table.table).0 as u64));
     page.gauges("table_windows", "The table's time windows on this node, at most 192.", windows)?;
     let by_operation = tables.iter().flat_map(|([keyspace, table], _, counters)| {
         [("read", &counters.reads), ("write", &counters.writes)].map(|(operation, durations)| {

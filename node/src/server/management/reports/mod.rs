@@ -3,6 +3,7 @@
 //!
 //! Building a report reads only memory. What needs the disk is measured in the background, by the [`survey`].
 
+mod busy_tables;
 mod estimates;
 mod health;
 mod history;
@@ -44,6 +45,7 @@ pub struct Reports {
     pub(crate) health: Health,
     pub(crate) resources: resources::Resources,
     history: History,
+    busy_tables: busy_tables::BusyTables,
     roles: roles::RoleRates,
 }
 
@@ -58,6 +60,7 @@ impl Reports {
             health: Health::default(),
             resources: resources::Resources::new(),
             history: History::default(),
+            busy_tables: busy_tables::BusyTables::default(),
             roles: roles::RoleRates::new(),
         });
         let _ = reports.world.report_source.set(Arc::<Reports>::downgrade(&reports));

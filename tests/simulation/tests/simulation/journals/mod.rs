@@ -13,7 +13,7 @@ use starling_storage::store::PurgeCommand;
 use starling_storage::trees::Interval;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use replicas::{Replica, TABLE, repair, resume, session, write};
+use replicas::{Replica, TABLE, repair, resume, session, survey, swap_roles, write};
 
 /// These seeds must find the planted bugs.
 const SEEDS: u64 = 150;
@@ -63,6 +63,18 @@ impl History {
         }
     }
 
+    fn disturbed_survey(&mut self, pair: &mut [Replica; 2], range: &Interval) {
+        survey(pair, range, |pair| {
+            match self.below(8) {
+                0 => return false,
+                1 => self.fault(&mut pair[1]),
+                2 => self.write(pair),
+                _ => {}
+            }
+            true
+        });
+    }
+
     fn disturbed_session(&mut self, pair: &mut [Replica; 2], range: &Interval) {
         session(pair, range, |pair, session| {
             match self.below(30) {
@@ -78,7 +90,7 @@ impl History {
     }
 }
 
-/// Whether the replicas are equal after each undisturbed session of a random history.
+/// Whether the replicas are equal after each undisturbed session or successful survey of a random history.
 fn history_converges(seed: u64) -> bool {
     shrink_limits(&[
         (Limit::RepairDigests, [2, 8, 0][seed as usize % 3]),
@@ -87,12 +99,18 @@ fn history_converges(seed: u64) -> bool {
     ]);
     let mut history = History { seed, draws: 0, rows: if seed.is_multiple_of(5) { 2_000 } else { 40 } };
     let mut pair = loaded(seed, history.rows / 2);
-    (0..100).all(|_| {
+    for replica in &mut pair {
+        (replica.partner.has_surveys, replica.has_many_peers) = (!seed.is_multiple_of(4), seed % 8 > 3);
+    }
+    (0..130).all(|_| {
         let range = Interval::of_tokens(Token::MIN, if history.below(8) == 0 { Token(0) } else { Token::MAX });
-        match history.below(10) {
+        match history.below(14) {
             0..3 => (0..history.below(20)).for_each(|_| history.write(&pair)),
             side @ 3..7 => history.fault(&mut pair[side as usize % 2]),
             7 | 8 => history.disturbed_session(&mut pair, &range),
+            9 => history.disturbed_survey(&mut pair, &range),
+            10 | 11 => return !survey(&mut pair, &range, |_| true) || pair[0].rows(&range) == pair[1].rows(&range),
+            12 => swap_roles(&mut pair),
             _ => return session(&mut pair, &range, |_, _| true) && pair[0].rows(&range) == pair[1].rows(&range),
         }
         true
@@ -192,6 +210,10 @@ fn each_broken_rule_leaves_replicas_different() {
         (Flaw::TrustOwnSyncPoint, histories),
         (Flaw::IgnorePeerRestart, histories),
         (Flaw::SyncPointCoversNewRanges, histories),
+        (Flaw::HashCacheOmitsRanges, histories),
+        (Flaw::SurveyIgnoresOwnWrites, histories),
+        (Flaw::SurveyTrustsInitiator, histories),
+        (Flaw::SyncPointKeepsItsOrder, histories),
     ] {
         Flaw::plant(Some(flaw));
         assert!(!converges(), "{flaw:?} was not found");
@@ -213,6 +235,34 @@ fn only_missed_writes_are_read_also_after_a_power_failure() {
         are_equal(&pair)
             && pair.iter().all(|replica| replica.store.trees().journal(TABLE).unwrap().offsets().is_empty())
     );
+}
+
+#[test]
+fn a_sync_point_outlasts_a_restart_and_a_change_of_the_initiator() {
+    let mut pair = loaded(1, 10_000);
+    // The two journals get different offsets.
+    pair[0].apply(&[write(1, 2)]);
+    pair[1].apply(&Vec::from_iter((1..9).map(|row| write(row, 2))));
+    (0..2).for_each(|_| _ = repair(&mut pair));
+    for _ in 0..2 {
+        swap_roles(&mut pair);
+        pair.iter_mut().for_each(Replica::lose_power);
+        assert!(survey(&mut pair, &Interval::ALL, |_| true));
+        assert_eq!(repair(&mut pair), [0, 0]);
+    }
+}
+
+#[test]
+fn a_survey_does_not_count_if_the_initiator_has_taken_a_write_before_the_agreement() {
+    for has_sync_point in [false, true] {
+        let mut pair = if has_sync_point { loaded(1, 8) } else { [1, 2].map(Replica::new) };
+        assert!(!survey(&mut pair, &Interval::ALL, |pair| {
+            pair[0].apply(&[write(9, 2)]);
+            true
+        }));
+        repair(&mut pair);
+        assert!(are_equal(&pair));
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use starling_repair::sync::{SyncGoal, SyncScope, SyncSession, answer_peer};
+use starling_repair::sync::{Partner, SurveySide, SyncGoal, SyncScope, SyncSession, answer_partner};
 use starling_ring::{HostId, Token};
 use starling_storage::engine::Durability;
 use starling_storage::engine::memory::{MemoryEngine, MemorySettings};
@@ -20,6 +20,10 @@ pub struct Replica {
     pub engine: Arc<MemoryEngine>,
     pub store: Store,
     run: u64,
+    /// The rules of the pair's sessions. The first replica of a pair initiates.
+    pub partner: Partner,
+    /// Whether the table has further replicas, so that the journal's hashes are cached.
+    pub has_many_peers: bool,
 }
 
 impl Replica {
@@ -30,25 +34,31 @@ impl Replica {
     fn open(engine: Arc<MemoryEngine>, run: u64) -> Self {
         let store = Store::open(engine.clone(), StoreSettings::default()).unwrap();
         store.trees().start_journal(TABLE, run).unwrap();
-        Replica { engine, store, run }
+        let partner = Partner { host: PEER, is_reversed: false, has_surveys: false };
+        Replica { engine, store, run, partner, has_many_peers: false }
+    }
+
+    fn reopen(&mut self, engine: Arc<MemoryEngine>) {
+        let Replica { partner, has_many_peers, .. } = *self;
+        *self = Replica { partner, has_many_peers, ..Replica::open(engine, self.run + 1) };
     }
 
     /// Loses some of the writes since the last sync.
     pub fn lose_power(&mut self) {
         self.engine.crash();
         self.engine.restart();
-        *self = Replica::open(self.engine.clone(), self.run + 1);
+        self.reopen(self.engine.clone());
     }
 
     pub fn roll_back(&mut self, checkpoint: &str) {
         if let Some(engine) = self.engine.open_checkpoint(checkpoint) {
-            *self = Replica::open(Arc::new(engine), self.run + 1);
+            self.reopen(Arc::new(engine));
         }
     }
 
     pub fn restart_journal(&mut self) {
         self.store.trees().journal(TABLE).unwrap().stop().unwrap();
-        *self = Replica::open(self.engine.clone(), self.run + 1);
+        self.reopen(self.engine.clone());
     }
 
     pub fn apply(&self, mutations: &[Mutation]) {
@@ -56,7 +66,10 @@ impl Replica {
     }
 
     pub fn trim(&self) {
-        while self.store.trees().journal(TABLE).unwrap().maintain(&[PEER].into()).unwrap() {}
+        let journal = self.store.trees().journal(TABLE).unwrap();
+        let others = (1..3).filter(|_| self.has_many_peers).map(|number| HostId(Uuid::from_u128(number)));
+        others.clone().for_each(|other| journal.release(other, u64::MAX));
+        while journal.maintain(&others.clone().chain([PEER]).collect()).unwrap() {}
     }
 
     pub fn horizon_s(&self) -> i64 {
@@ -102,12 +115,12 @@ pub fn resume(
 ) -> bool {
     let scope = SyncScope { table: TABLE, purge_before_s: pair[0].horizon_s().max(pair[1].horizon_s()) };
     pair.iter().for_each(|replica| replica.store.trees().raise_purge_horizon(TABLE, scope.purge_before_s).unwrap());
-    let mut session = SyncSession::with_journals(scope, vec![range.clone()], PEER, *goal);
+    let mut session = SyncSession::with_partner(scope, vec![range.clone()], pair[0].partner, *goal);
     while let Some(request) = session.ask(&pair[0].store).unwrap() {
         if !deliver(pair, &mut session) {
             return false;
         }
-        let reply = answer_peer(&pair[1].store, scope, PEER, &request).unwrap();
+        let reply = answer_partner(&pair[1].store, scope, pair[1].partner, &request).unwrap();
         assert!(starling_format::codec::encode(&reply.answer).unwrap().len() < 3 << 20, "a response is too large");
         pair[1].apply(&reply.apply);
         if !deliver(pair, &mut session) {
@@ -117,6 +130,27 @@ pub fn resume(
     }
     *goal = session.goal();
     !session.is_paused() && !session.is_incomplete()
+}
+
+/// Makes the other replica the initiator.
+pub fn swap_roles(pair: &mut [Replica; 2]) {
+    pair.reverse();
+    pair.iter_mut().for_each(|replica| replica.partner.is_reversed ^= true);
+}
+
+/// Runs a survey of the table, and returns whether it reports the replicas as in sync. `deliver` is as in [`session`].
+pub fn survey(pair: &mut [Replica; 2], range: &Interval, mut deliver: impl FnMut(&mut [Replica; 2]) -> bool) -> bool {
+    let ranges = std::slice::from_ref(range);
+    let claim = SurveySide::initiator(&pair[0].store, pair[0].partner).claim(TABLE, ranges).unwrap();
+    let Some(claim) = claim.filter(|_| deliver(pair)) else { return false };
+    let mut responder = SurveySide::responder(&pair[1].store, pair[1].partner);
+    let agreement = responder.check(TABLE, ranges, claim).unwrap();
+    responder.finish().unwrap();
+    let Some(agreement) = agreement.filter(|_| deliver(pair)) else { return false };
+    let mut initiator = SurveySide::initiator(&pair[0].store, pair[0].partner);
+    let is_in_sync = initiator.accept(TABLE, ranges, (claim, agreement)).unwrap();
+    initiator.finish().unwrap();
+    is_in_sync
 }
 
 /// Runs an undisturbed session of the whole table. Returns the number of rows that each replica has read.

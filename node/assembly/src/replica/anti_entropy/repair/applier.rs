@@ -23,9 +23,11 @@ use crate::shared::reply::ReplyOwner;
 pub(super) enum Waiter {
     /// A peer, which then gets this response to its request.
     Peer { host: HostId, number: u64, answer: SyncAnswer },
-    /// The session that this node initiated.
-    OwnSession,
+    /// The session that this node initiated with this peer.
+    OwnSession(HostId),
 }
+
+type Outcome = Result<(), ReplicaFailure>;
 
 struct Batch {
     /// Number of commits whose outcome is missing.
@@ -39,20 +41,20 @@ pub(crate) struct RowApplier {
     context: Arc<Context>,
     batches: Mutex<HashMap<OperationId, Batch>>,
     next_sequence: AtomicU64,
-    /// The outcome of the last batch of a session that this node initiated.
-    own_outcome: Mutex<Option<(OperationId, Result<(), ReplicaFailure>)>>,
+    /// For each peer, the outcome of the last batch of a session that this node initiated.
+    own_outcomes: Mutex<HashMap<HostId, (OperationId, Outcome)>>,
 }
 
 impl RowApplier {
     /// `first_sequence` must be above every operation number that the node used before it restarted.
     pub fn new(context: Arc<Context>, first_sequence: u64) -> Self {
         let next_sequence = AtomicU64::new(first_sequence);
-        RowApplier { context, batches: Mutex::default(), next_sequence, own_outcome: Mutex::new(None) }
+        RowApplier { context, batches: Mutex::default(), next_sequence, own_outcomes: Mutex::default() }
     }
 
-    /// Takes the outcome of a batch of this node's session; `None` while the batch is in flight.
-    pub(super) fn take_own_outcome(&self, operation: OperationId) -> Option<Result<(), ReplicaFailure>> {
-        self.own_outcome.lock().take_if(|(ended, _)| *ended == operation).map(|(_, outcome)| outcome)
+    /// The outcome of a batch of this node's session; `None` while the batch is in flight.
+    pub(super) fn own_outcome(&self, peer: HostId, operation: OperationId) -> Option<Outcome> {
+        self.own_outcomes.lock().get(&peer).filter(|(ended, _)| *ended == operation).map(|(_, outcome)| *outcome)
     }
 
     /// Queues rows for commit. The waiter is notified when all commits have ended.
@@ -123,8 +125,13 @@ impl RowApplier {
         let Batch { failure, waiter, .. } = batches.remove(&operation).expect("it was found under the same lock");
         drop(batches);
         match waiter {
-            Waiter::OwnSession => {
-                *self.own_outcome.lock() = Some((operation, failure.map_or(Ok(()), Err)));
+            Waiter::OwnSession(peer) => {
+                let mut outcomes = self.own_outcomes.lock();
+                // The batch of an aborted session may end after the batch of the next session.
+                if outcomes.get(&peer).is_none_or(|(known, _)| *known < operation) {
+                    outcomes.insert(peer, (operation, failure.map_or(Ok(()), Err)));
+                }
+                drop(outcomes);
                 self.context.platform.wake_job(NodeJob::Repair);
             }
             Waiter::Peer { host, number, answer } => {

@@ -38,9 +38,8 @@ impl SharedRepairState {
         };
         let tables = cluster.stored_tables().map(|table| table.table).filter(|table| which(*table));
         let age_ms = (now_us - as_of_us) / 1_000;
-        for table in tables.filter(|table| asked_us.is_none() || unfinished.contains(table)) {
-            notify_all(&self.context, &cluster, table, &SyncAsk::Hurry { age_ms });
-        }
+        let tables = Vec::from_iter(tables.filter(|table| asked_us.is_none() || unfinished.contains(table)));
+        notify_all(&self.context, &cluster, &tables, &SyncAsk::Hurry { age_ms });
         self.context.platform.wake_job(NodeJob::Repair);
         as_of_us
     }

@@ -1,17 +1,21 @@
 //! Repair: this node compares each table with each other replica in turn, and both sides get the rows that they lack.
 //!
-//! A pair is a table and one other replica of it, the peer. The node with the lower host id initiates the pair's repair
-//! sessions ([`initiator`], [`session`]), and the other node responds ([`responder`]). The protocol itself is in
+//! A pair is a table and one other replica of it, the peer. One of the two nodes initiates the pair's repair sessions ([`initiator`],
+//! [`session`]), and the other node responds ([`responder`]). Idle and small tables share a [`survey`] instead. The protocols themselves are in
 //! `starling_repair::sync`.
 
 mod applier;
 mod initiator;
 mod manual;
+mod outcome;
 mod pairs;
+mod plan;
 pub(super) mod responder;
 mod returns;
 mod session;
 mod status;
+mod survey;
+mod survey_responder;
 mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use starling_cluster::LogPosition;
-use starling_repair::schedule::{ComparisonSchedule, Pair, ScheduleSettings};
+use starling_repair::schedule::{Among, ComparisonSchedule, Pair, ScheduleSettings};
 use starling_repair::sync::SyncStats;
 use starling_storage::model::{TableId, TableRef};
 
@@ -29,7 +33,9 @@ use crate::shared::context::Context;
 pub(crate) use applier::RowApplier;
 pub(super) use initiator::Initiator;
 use manual::ManualRepair;
+pub(super) use plan::PairPlan;
 pub(super) use returns::ReturnWatch;
+pub(super) use survey_responder::SurveyResponder;
 pub(super) use triggers::{RepairTriggers, notify_all};
 
 /// The repair state that the jobs share with requests, messages and the admin API.
@@ -103,7 +109,7 @@ impl SharedRepairState {
 
     /// Makes the regular sessions of a table due now.
     pub fn make_due(&self, now_us: u64, table: TableRef) {
-        self.records.lock().schedule.bring_forward(now_us, u64::MAX, |pair| pair.table == table);
+        self.records.lock().schedule.bring_forward_among(Among::Table(table), now_us, u64::MAX, |_| true);
     }
 
     /// Counts rows that a session of either side has sent or received.

@@ -2,13 +2,13 @@
 
 use starling_message::{ReplicaFailure, SyncAnswer};
 use starling_repair::schedule::Pair;
-use starling_repair::sync::{CompareRequest, SyncError, SyncScope, answer_peer};
+use starling_repair::sync::{CompareRequest, SyncError, SyncScope, answer_partner};
 use starling_ring::HostId;
 use starling_storage::store::StoreError;
 
 use super::applier::Waiter;
 use crate::replica::anti_entropy::hashing::Hasher;
-use crate::replica::anti_entropy::replicas::shared_since;
+use crate::replica::anti_entropy::replicas::{partner, shared_since};
 use crate::replica::anti_entropy::tick::Tick;
 use crate::shared::context::Context;
 
@@ -56,7 +56,7 @@ pub(crate) fn compare(
         // This node has taken back a horizon that was in the future.
         return Ok(Some(SyncAnswer::Refused(ReplicaFailure::Behind)));
     }
-    let reply = answer_peer(&context.store, scope, from, request);
+    let reply = answer_partner(&context.store, scope, partner(cluster, from), request);
     if let Ok(reply) = &reply {
         shared.repairs.count_repaired(scope.table, request.row_bytes() + reply.answer.row_bytes());
     }

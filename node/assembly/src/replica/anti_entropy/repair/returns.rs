@@ -4,18 +4,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use starling_cluster::LogPosition;
 use starling_message::SyncAsk;
+use starling_message::repair::RepairMessage;
 use starling_repair::schedule::Pair;
+use starling_repair::sync::Partner;
 use starling_ring::HostId;
 
 use super::triggers::notify;
-use crate::replica::anti_entropy::replicas::live_members;
+use crate::replica::anti_entropy::inbox::send_message;
+use crate::replica::anti_entropy::replicas::{live_members, partner};
 use crate::replica::anti_entropy::tick::Tick;
 
 /// The liveness and the generations of the members at the last look.
 #[derive(Default)]
 pub(crate) struct ReturnWatch {
     alive: BTreeSet<HostId>,
+    /// The log entry and the liveness of the last call of `follow_liveness`. Each step of repair makes that call.
+    followed: (LogPosition, Vec<bool>),
     /// The generation with which each member was last seen alive.
     generations: BTreeMap<HostId, u64>,
 }
@@ -23,6 +29,11 @@ pub(crate) struct ReturnWatch {
 impl ReturnWatch {
     /// Calls [`ReturnWatch::look`] if the set of live members has changed.
     pub fn follow_liveness(&mut self, tick: &Tick) {
+        let (position, liveness) = (tick.cluster.metadata.position, tick.cluster.liveness());
+        if self.followed.0 == position && self.followed.1 == liveness {
+            return;
+        }
+        self.followed = (position, liveness.to_vec());
         if live_members(tick.cluster) != self.alive {
             self.look(tick);
         }
@@ -44,16 +55,28 @@ impl ReturnWatch {
         if !back.is_empty() {
             shared.repairs.schedule_now(now_us, |pair| back.contains(&pair.peer));
             // A peer that initiates the sessions does not know until when this node has taken it for down.
-            let must_ask = |Pair { peer, .. }: &Pair| {
-                *peer < context.local && back.contains(peer) && self.generations.contains_key(peer)
-            };
-            let pairs: Vec<Pair> = shared.repairs.records.lock().pairs.keys().copied().filter(must_ask).collect();
-            for Pair { table, peer } in pairs {
-                notify(context, cluster, table, &SyncAsk::Hurry { age_ms: 0 }, |member| member == peer);
+            let must_ask = |peer: &HostId| self.generations.contains_key(peer) && *peer != context.local;
+            for peer in back.into_iter().filter(must_ask).map(|peer| partner(cluster, peer)) {
+                if !peer.is_led_by(context.local) {
+                    ask_for_repair(tick, peer);
+                }
             }
         }
         self.generations.extend(generations);
         self.generations.retain(|host, _| cluster.topology().index_of(*host).is_some());
         shared.restarted_us.lock().retain(|host, _| self.generations.contains_key(host));
+    }
+}
+
+/// Asks a peer to repair now all tables that it shares with this node.
+fn ask_for_repair(tick: &Tick, peer: Partner) {
+    let Tick { cluster, context, shared, .. } = *tick;
+    if peer.has_surveys {
+        return send_message(context, cluster, peer.host, RepairMessage::Back);
+    }
+    let pairs =
+        Vec::from_iter(shared.repairs.records.lock().pairs.keys().copied().filter(|pair| pair.peer == peer.host));
+    for Pair { table, .. } in pairs {
+        notify(context, cluster, table, &SyncAsk::Hurry { age_ms: 0 }, |member| member == peer.host);
     }
 }

@@ -9,30 +9,31 @@ use starling_message::{
     Destination, Fence, OperationId, PeerMessage, ReplicaFailure, SyncAnswer, SyncAsk, SyncMessage,
 };
 use starling_repair::schedule::Pair;
-use starling_repair::sync::{CompareRequest, SyncError, SyncGoal, SyncScope, SyncSession};
+use starling_repair::sync::{CompareRequest, Partner, SyncError, SyncGoal, SyncScope, SyncSession};
 use starling_ring::HostId;
+use starling_storage::model::TableRef;
 use starling_storage::store::{Refusal, StoreError};
 use starling_storage::trees::Interval;
 
 use super::applier::Waiter;
 use super::responder::is_plausible_horizon;
 use crate::replica::anti_entropy::hashing::Hasher;
-use crate::replica::anti_entropy::replicas::{is_alive, shared_ranges, shared_since, table_fence};
+use crate::replica::anti_entropy::replicas::{is_alive, partner, shared_ranges, shared_since, table_fence};
 use crate::replica::anti_entropy::tick::Tick;
 use crate::shared::cluster_state::ClusterState;
 use crate::shared::context::Context;
 
 /// How long the session waits for a response before it aborts, in microseconds.
-const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
+pub(super) const RESPONSE_TIMEOUT_US: u64 = 30_000_000;
 /// The first request is sent once more after this time, in microseconds. A session often begins when a peer has just
 /// restarted, and a message on the old connection to that peer is lost.
-const FIRST_RESEND_US: u64 = 1_500_000;
+pub(super) const FIRST_RESEND_US: u64 = 1_500_000;
 /// The timeout is longer by this many times the time that this node took to build the request.
 const TIMEOUT_FACTOR: u64 = 20;
 /// Shortest and longest time between two requests to a peer that is still hashing, in microseconds. The time grows with the
 /// wait so far, so a small table does not wait as long as a large table.
 const POLL_INTERVAL_MIN_US: u64 = 2_000;
-const POLL_INTERVAL_MAX_US: u64 = 100_000;
+pub(super) const POLL_INTERVAL_MAX_US: u64 = 100_000;
 /// How long a new session polls a peer that is still hashing before other pairs get their turn, in microseconds.
 const PREPARE_TIMEOUT_US: u64 = 1_000_000;
 /// How long a session that has begun comparing waits for either side to hash again, in microseconds.
@@ -40,6 +41,8 @@ const REHASH_TIMEOUT_US: u64 = 10_000_000;
 /// After this time a session with journals stores its progress and lets other pairs go first, in microseconds.
 const TURN_US: u64 = 20_000_000;
 
+pub(super) const PEER_DOWN: &str = "the other replica is down";
+pub(super) const NO_ANSWER: &str = "the other replica does not answer";
 const TABLE_GONE: &str = "the table is gone";
 const OWNERS_CHANGED: &str = "the owners have changed";
 const PEER_RESTARTED: &str = "the other replica has restarted";
@@ -64,6 +67,7 @@ pub(super) enum Phase {
 /// A repair session in flight. Times are monotonic microseconds.
 pub(super) struct Session {
     pub pair: Pair,
+    partner: Partner,
     /// The session covers all writes before this time.
     pub since_us: u64,
     /// The state of the comparison; `None` until this node has hashed the table.
@@ -139,9 +143,10 @@ fn aborted(reason: impl ToString) -> SessionEnd {
 }
 
 impl Session {
-    pub fn new(pair: Pair, since_us: u64, now_us: u64) -> Self {
+    pub fn new(table: TableRef, partner: Partner, since_us: u64, now_us: u64) -> Self {
         Session {
-            pair,
+            pair: Pair { table, peer: partner.host },
+            partner,
             since_us,
             protocol: None,
             owners: LogPosition::ZERO,
@@ -187,16 +192,19 @@ impl Session {
         let Tick { cluster, context, shared, .. } = *tick;
         let table = self.pair.table;
         if !is_alive(cluster, self.pair.peer) {
-            return Err(aborted("the other replica is down"));
+            return Err(aborted(PEER_DOWN));
         }
         if shared.has_restarted(self.pair.peer, self.sent_us) {
             return Err(aborted(PEER_RESTARTED));
+        }
+        if partner(cluster, self.pair.peer) != self.partner {
+            return Err(aborted(OWNERS_CHANGED));
         }
         let is_resend_due = self.resend_at_us != 0 && now_us >= self.resend_at_us;
         match &self.phase {
             Phase::Hashing if hasher.prepare(tick, table, self.since_us)? => self.begin(tick, now_us),
             Phase::Hashing => Ok(()),
-            Phase::Applying(operation) => match shared.applier.take_own_outcome(*operation) {
+            Phase::Applying(operation) => match shared.applier.own_outcome(self.pair.peer, *operation) {
                 Some(Ok(())) => {
                     self.phase = Phase::ReadyToSend;
                     Ok(())
@@ -208,7 +216,7 @@ impl Session {
             Phase::Preparing | Phase::AwaitingResponse(_)
                 if now_us > self.sent_us + RESPONSE_TIMEOUT_US + TIMEOUT_FACTOR * self.build_time_us =>
             {
-                Err(aborted("the other replica does not answer"))
+                Err(aborted(NO_ANSWER))
             }
             // A third replica or a purge has raised this node's horizon above the one that the peer was told.
             Phase::ReadyToSend | Phase::Preparing | Phase::AwaitingResponse(_) if self.is_horizon_stale(context)? => {
@@ -236,7 +244,7 @@ impl Session {
         self.protocol = Some(if trees.journal(table).is_some() {
             let resumed = self.resumed.filter(|resumed| resumed.owners == self.owners);
             self.since_us = resumed.map_or(now_us, |resumed| resumed.since_us);
-            SyncSession::with_journals(scope, ranges, peer, resumed.map(|resumed| resumed.goal))
+            SyncSession::with_partner(scope, ranges, self.partner, resumed.map(|resumed| resumed.goal))
         } else {
             SyncSession::new(scope, ranges)
         });
@@ -359,7 +367,7 @@ impl Session {
                 self.phase = Phase::ReadyToSend;
                 if !rows.is_empty() {
                     self.count_rows(tick, rows.iter().map(|row| row.encode().len() as u64).sum());
-                    self.phase = Phase::Applying(tick.shared.applier.apply(rows, Waiter::OwnSession));
+                    self.phase = Phase::Applying(tick.shared.applier.apply(rows, Waiter::OwnSession(self.pair.peer)));
                 }
                 Ok(())
             }
@@ -402,16 +410,16 @@ impl Session {
 
 /// The ranges of the table that both nodes of a pair are replicas of.
 fn ranges_to_compare(cluster: &ClusterState, pair: Pair) -> Result<Vec<Interval>, SessionEnd> {
-    let placement = cluster.table(pair.table.id).and_then(|table| cluster.written_placement(&table.keyspace));
-    let (Some(placement), Some(peer)) = (placement, cluster.topology().index_of(pair.peer)) else {
+    let (Some(ranges), Some(peer)) = (cluster.table_ranges(pair.table.id), cluster.topology().index_of(pair.peer))
+    else {
         return Err(aborted(OWNERS_CHANGED));
     };
-    Ok(shared_ranges(cluster, placement, peer))
+    Ok(shared_ranges(cluster, ranges, peer))
 }
 
 #[cfg(test)]
 mod tests {
-    use starling_storage::model::{TableId, TableRef};
+    use starling_storage::model::TableId;
     use uuid::Uuid;
 
     use super::*;
@@ -419,8 +427,9 @@ mod tests {
     /// The leaf that a session waits for may have been merged with its neighbour, so its boundary never comes back.
     #[test]
     fn waiting_for_hashing_times_out() {
-        let pair = Pair { table: TableRef { id: TableId(1), incarnation: 1 }, peer: HostId(Uuid::from_u128(1)) };
-        let mut session = Session { phase: Phase::ReadyToSend, ..Session::new(pair, 0, 0) };
+        let table = TableRef { id: TableId(1), incarnation: 1 };
+        let partner = Partner { host: HostId(Uuid::from_u128(1)), is_reversed: false, has_surveys: true };
+        let mut session = Session { phase: Phase::ReadyToSend, ..Session::new(table, partner, 0, 0) };
         assert!(session.wait_for_hashing(5).is_ok());
         assert!(session.wait_for_hashing(5 + REHASH_TIMEOUT_US).is_ok());
         assert!(matches!(session.wait_for_hashing(6 + REHASH_TIMEOUT_US), Err(SessionEnd::Aborted(_))));

@@ -1,15 +1,18 @@
 //! Reports the progress of repair to operators. The methods of [`AntiEntropy`](crate::replica::anti_entropy::AntiEntropy) that forward here
 //! document the results.
 
+use std::collections::BTreeMap;
+
 use starling_query::system::RangeInSync;
 use starling_repair::schedule::Pair;
-use starling_ring::HostId;
+use starling_ring::{HostId, Token};
 use starling_storage::model::TableRef;
 use starling_storage::trees::Interval;
 
 use super::{RangeMetrics, SharedRepairState};
 use crate::replica::anti_entropy::replicas::{is_alive, peers};
 use crate::replica::anti_entropy::{AntiEntropyStatus, RepairProgress};
+use crate::shared::cluster_state::ClusterState;
 
 impl SharedRepairState {
     /// `verifying` is the length of the verify queue.
@@ -22,19 +25,13 @@ impl SharedRepairState {
         AntiEntropyStatus { pairs, led, due, verifying }
     }
 
-    pub fn ranges(&self) -> Vec<RangeInSync> {
+    pub fn ranges(&self, which: impl Fn(TableRef) -> bool) -> Vec<RangeInSync> {
         let Some(cluster) = self.context.cluster_state() else { return Vec::new() };
-        let (now_ms, records) = (self.context.wall_ms(), self.records.lock());
-        let mut ranges = Vec::new();
-        for table in cluster.user_tables() {
-            let Some(placement) = cluster.written_placement(&table.keyspace) else { continue };
-            for (start, end, replicas) in placement.scan_ranges() {
-                if !replicas.contains(&cluster.local_index) {
-                    continue;
-                }
-                let others = replicas.iter().filter(|index| **index != cluster.local_index);
-                let others: Vec<HostId> =
-                    others.filter_map(|index| Some(cluster.topology().member(*index)?.host_id)).collect();
+        let (now_ms, mut by_keyspace, mut ranges) = (self.context.wall_ms(), BTreeMap::new(), Vec::new());
+        for table in cluster.user_tables().filter(|table| which(table.table)) {
+            let own = by_keyspace.entry(&table.keyspace).or_insert_with(|| own_ranges(&cluster, &table.keyspace));
+            let records = self.records.lock();
+            for (start, end, others) in own.iter().cloned() {
                 let in_sync_at_ms = |peer: &HostId| {
                     let pair = Pair { table: table.table, peer: *peer };
                     records.pairs.get(&pair).and_then(|status| status.level_at_ms)
@@ -66,8 +63,8 @@ impl SharedRepairState {
         let Some(cluster) = self.context.cluster_state() else { return progress };
         let records = self.records.lock();
         for keyspace in cluster.metadata.schema.keyspaces.values().filter(|keyspace| !keyspace.is_virtual) {
-            let Some(placement) = cluster.written_placement(&keyspace.name) else { continue };
-            let peers = peers(&cluster, placement);
+            let Some(ranges) = cluster.ranges(&keyspace.name) else { continue };
+            let peers = peers(&cluster, ranges);
             let tables = keyspace.stored_tables().filter(|table| which(*table));
             for pair in tables.flat_map(|table| peers.iter().map(move |peer| Pair { table, peer: *peer })) {
                 let is_in_sync = records.pairs.get(&pair).and_then(|status| status.level_us) >= Some(asked_us);
@@ -91,4 +88,15 @@ impl SharedRepairState {
         let Some(cluster) = self.context.cluster_state() else { return 0 };
         self.records.lock().schedule.count(at_us, |pair| is_alive(&cluster, pair.peer) && which(pair.table)).1
     }
+}
+
+/// This node's ranges of a keyspace, each with its other replicas.
+fn own_ranges(cluster: &ClusterState, keyspace: &str) -> Vec<(Token, Token, Vec<HostId>)> {
+    let own = cluster.ranges(keyspace).map_or(&[][..], |ranges| ranges.of_member(cluster.local_index));
+    own.iter()
+        .map(|(start, end, replicas)| {
+            let others = replicas.iter().filter(|index| **index != cluster.local_index);
+            (*start, *end, others.filter_map(|index| Some(cluster.topology().member(*index)?.host_id)).collect())
+        })
+        .collect()
 }

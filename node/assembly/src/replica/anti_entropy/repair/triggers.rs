@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use starling_cluster::LogPosition;
+use starling_message::repair::RepairMessage;
 use starling_message::{Destination, PeerMessage, SyncAsk, SyncMessage};
-use starling_repair::schedule::Pair;
+use starling_repair::schedule::{Among, Pair};
+use starling_repair::sync::SURVEYS_SINCE;
 use starling_ring::HostId;
 use starling_storage::model::TableRef;
 
 use super::SharedRepairState;
-use crate::replica::anti_entropy::replicas::table_fence;
+use crate::replica::anti_entropy::inbox::send_message;
+use crate::replica::anti_entropy::replicas::{partner, table_fence};
 use crate::replica::anti_entropy::tick::Tick;
 use crate::shared::background::NodeJob;
 use crate::shared::cluster_state::ClusterState;
@@ -82,10 +85,8 @@ impl RepairTriggers {
             return;
         }
         repairs.records.lock().schedule.bring_forward(now_us, SOON_DIVISOR, |pair| tables.contains(&pair.table));
-        for table in tables {
-            self.notified_us.insert(table, now_us);
-            notify_all(context, cluster, table, &SyncAsk::Soon);
-        }
+        self.notified_us.extend(tables.iter().map(|table| (*table, now_us)));
+        notify_all(context, cluster, &Vec::from_iter(tables), &SyncAsk::Soon);
     }
 
     /// Repairs the tables that ALTER TABLE has made transactional: at once, and again after growing pauses. The first sessions copy the
@@ -97,14 +98,8 @@ impl RepairTriggers {
         for table in cluster.primary_tables().filter(|table| table.migrating_since_epoch().is_some()) {
             let (since_us, mut due_us) = known.get(&table.table).copied().unwrap_or((now_us, now_us));
             if now_us >= due_us {
-                let family = table.stored_family();
                 // Unlike a request, this does not make a replica start its hashing again.
-                shared
-                    .repairs
-                    .records
-                    .lock()
-                    .schedule
-                    .bring_forward(now_us, u64::MAX, |pair| family.contains(&pair.table));
+                table.stored_family().into_iter().for_each(|stored| shared.repairs.make_due(now_us, stored));
                 context.platform.wake_job(NodeJob::Repair);
                 due_us = now_us + WAITING_PAUSE_US.max((now_us - since_us) / WAITING_DIVISOR);
             }
@@ -128,10 +123,11 @@ impl RepairTriggers {
             (request.as_of_us, request.renew_after_us) = (now_us, request.renew_after_us.saturating_mul(2));
         }
         self.required.insert(table, request);
-        let is_required = |pair: &Pair| pair.table == table && peers.contains(&pair.peer);
-        shared.repairs.records.lock().schedule.request(now_us, request.as_of_us, is_required);
+        let is_required = |pair: &Pair| peers.contains(&pair.peer);
+        let times_us = (now_us, request.as_of_us, 0);
+        shared.repairs.records.lock().schedule.request_among(Among::Table(table), times_us, is_required);
         context.platform.wake_job(NodeJob::Repair);
-        let is_initiator = |member| peers.contains(&member) && member < context.local;
+        let is_initiator = |member| peers.contains(&member) && !partner(cluster, member).is_led_by(context.local);
         notify(context, cluster, table, &SyncAsk::Hurry { age_ms: (now_us - request.as_of_us) / 1_000 }, is_initiator);
     }
 
@@ -150,7 +146,7 @@ impl SharedRepairState {
     /// Handles another member's request to repair a table soon.
     pub fn on_repair_soon(&self, table: TableRef) {
         let now_us = self.context.now().us;
-        self.records.lock().schedule.bring_forward(now_us, SOON_DIVISOR, |pair| pair.table == table);
+        self.records.lock().schedule.bring_forward_among(Among::Table(table), now_us, SOON_DIVISOR, |_| true);
     }
 
     /// Handles another member's request to repair a table now. The member first made the request `age_ms` ago.
@@ -160,7 +156,7 @@ impl SharedRepairState {
         let is_repeated = age_ms > 0;
         let slack_us = if is_repeated { SAME_REQUEST_US } else { 0 };
         let mut records = self.records.lock();
-        records.schedule.request_again(now_us, asked_us, slack_us, |pair| pair.table == table);
+        records.schedule.request_among(Among::Table(table), (now_us, asked_us, slack_us), |_| true);
         let with_sender = Pair { table, peer: from };
         // The sender does not accept a session that began before its request, however shortly before.
         records.schedule.request_unless_awaited(now_us, asked_us, with_sender);
@@ -175,9 +171,21 @@ impl SharedRepairState {
     }
 }
 
-/// Sends all other members a message about a table that expects no response.
-pub(crate) fn notify_all(context: &Context, cluster: &ClusterState, table: TableRef, ask: &SyncAsk) {
-    notify(context, cluster, table, ask, |member| member != context.local);
+/// Sends all other members a request about some tables that expects no response.
+pub(crate) fn notify_all(context: &Context, cluster: &ClusterState, tables: &[TableRef], ask: &SyncAsk) {
+    let keys = || tables.iter().map(|table| (table.id.0, table.incarnation)).collect();
+    let message = match *ask {
+        _ if tables.len() < 2 || cluster.metadata.format_version < SURVEYS_SINCE => None,
+        SyncAsk::Soon => Some(RepairMessage::Soon(keys())),
+        SyncAsk::Hurry { age_ms } => Some(RepairMessage::Hurry { tables: keys(), age_ms }),
+        _ => None,
+    };
+    let Some(message) = message else {
+        return tables.iter().for_each(|table| notify(context, cluster, *table, ask, |member| member != context.local));
+    };
+    for member in cluster.topology().members().iter().filter(|member| member.host_id != context.local) {
+        send_message(context, cluster, member.host_id, message.clone());
+    }
 }
 
 pub(super) fn notify(

@@ -90,8 +90,9 @@ fn a_lost_write_was_never_shown() -> bool {
 
 fn a_retry_beside_its_original_counts_once() -> bool {
     let mut script = cluster(10, 1);
-    let replies = at_once(&mut script, [1, 2, 2, 3, 2].into_iter().map(|id| cql(DRAW).with_id(id)));
-    let is_same = replies[1] == replies[2] && replies[1] == replies[4];
+    // Any request may arrive first, and have a round of its own.
+    let replies = at_once(&mut script, [1, 2, 2, 3, 2, 3].into_iter().map(|id| cql(DRAW).with_id(id)));
+    let is_same = replies[1] == replies[2] && replies[1] == replies[4] && replies[3] == replies[5];
     is_same && cell(&script.ask(0, cql(DRAW)), "a.n") == [-3]
 }
 

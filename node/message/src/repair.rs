@@ -1,0 +1,43 @@
+//! The messages of repair that concern many tables at once, since format version 9. `starling_repair::sync::SurveySide` has the rules of surveys.
+
+use serde::{Deserialize, Serialize};
+use starling_cluster::LogPosition;
+use starling_repair::sync::{Agreement, Claim};
+
+/// A table's numeric id and its incarnation.
+pub type TableKey = (u32, u32);
+
+/// A message between two replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RepairMessage {
+    /// The initiator asks which of these tables are in sync. A repeated survey has the same number.
+    Survey { number: u64, position: LogPosition, tables: Vec<SurveyedTable> },
+    /// The responder's verdicts, in the order of the survey. A table without a verdict needs a session.
+    Verdicts { number: u64, receipt: u64, verdicts: Vec<Verdict> },
+    /// The initiator confirms the agreements with this receipt, except those at these indexes.
+    Confirmed { receipt: u64, withdrawn: Vec<u32> },
+    /// [`SyncAsk::Soon`](crate::SyncAsk::Soon) for several tables.
+    Soon(Vec<TableKey>),
+    /// [`SyncAsk::Hurry`](crate::SyncAsk::Hurry) for several tables.
+    Hurry { tables: Vec<TableKey>, age_ms: u64 },
+    /// The sender has seen the initiator come back, and asks it to repair all their common tables now.
+    Back,
+}
+
+/// One table of a survey.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SurveyedTable {
+    pub table: TableKey,
+    /// With the survey's position, this is the table's [`Fence`](crate::Fence).
+    pub changed_at: LogPosition,
+    pub claim: Claim,
+}
+
+/// The responder's verdict on one table of a survey.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    InSync(Agreement),
+    NeedsSession,
+    /// One of the replicas lacks a log entry, or the responder still receives the table's data. A session would fail too.
+    NotYet,
+}
