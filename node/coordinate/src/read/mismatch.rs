@@ -1,6 +1,7 @@
 //! Gets the data that can be merged, once the first answers of the replicas have differed.
 //!
-//! Those answers only sum up the dead rows, of which a queue has thousands. The replicas list them only if the sums differ too.
+//! A first answer has only a sum of the dead rows, and a queue has thousands of dead rows. The replicas list the dead rows only if
+//! their sums differ too.
 
 use starling_planted::{Limit, limit};
 

@@ -48,7 +48,7 @@ impl Scores {
 pub(super) struct BusyTables(Mutex<(Scores, Option<Instant>)>);
 
 impl Reports {
-    /// The tables and views that have metrics of their own, and the number of those that have none.
+    /// The tables and views that have metrics of their own, and the number of omitted tables.
     pub(crate) fn tables_with_metrics(&self) -> (BTreeSet<TableId>, usize) {
         let Some(cluster) = self.node.cluster_state() else { return Default::default() };
         let all = Vec::from_iter(cluster.tables_and_views().map(|table| table.table.id));

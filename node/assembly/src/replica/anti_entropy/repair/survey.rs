@@ -43,7 +43,7 @@ impl<'a> RangesByKeyspace<'a> {
         RangesByKeyspace { cluster, peer, known: BTreeMap::new() }
     }
 
-    /// All ranges of a table, and those that the replicas share; `None` if the table or the peer is gone.
+    /// All ranges of a table, and the ranges that the replicas share; `None` if the table or the peer is gone.
     pub fn of(&mut self, table: TableRef) -> Option<(&'a Ranges, Arc<SharedRanges>)> {
         let (cluster, host) = (self.cluster, self.peer.host);
         let (ranges, peer) = (cluster.table_ranges(table.id)?, cluster.topology().index_of(host)?);
