@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator
+from itertools import product
 
 from ..database import Database, file_bytes
 from ..nodes import Cluster
@@ -112,3 +113,27 @@ def at_size(run: Run, gb: int = 20, memory_mib: int = 1024, minutes: int = 20, o
             measure(
                 database, f"minute {minute}", f"--skip-load --rate {rate} --in-flight 2048 --seed {1000 + minute}", 60
             )
+
+
+@scenario(INTERNALS)
+def reads_at_size(run: Run, rows: int = 10_000_000, memory_mib: int = 2048, rounds: int = 9, duration: int = 5) -> None:
+    """The CPU time of point reads and slices for each binary, after a load of rows of 1 kB and further overwrites.
+
+    The nodes take turns, each in a cgroup. The last binary generates the load, and the ratios are against the first.
+    """
+    run.client, flags = run.binaries[-1], f"--keys {rows // 2} --value-bytes 1000 --consistency one"
+    nodes: dict[int, Cluster] = {}
+    for number, binary in enumerate(run.binaries, 1):
+        command = f"{run.memory_limit(memory_mib)} {binary}"
+        nodes[number] = node = Cluster(run, command, number, commitlog_sync="periodic").start(number)
+        for more in ("slice --operations 1", "read --operations 1", f"write --skip-load --operations {rows // 4}"):
+            node.bench(f"--workload {more} {flags} --timeout-ms 60000")
+        node.admin("flush")
+        node.settle()
+    for workload, turn in product(("read", "slice"), range(rounds + 1)):
+        more = f"--workload {workload} --skip-load --seed {100 + turn}"
+        loads = {n: nodes[n].bench(f"{more} {flags}", duration) for n in sorted(nodes, reverse=turn % 2 == 1)}
+        # Round 0 fills the caches.
+        for number, load in sorted(loads.items()) if turn else []:
+            figures = {**load.figures(), "CPU_ratio": load.cpu_us / loads[1].cpu_us}
+            run.table("workload", "binary").add(workload, f"{number}: {run.binaries[number - 1]}", **figures)
