@@ -133,7 +133,9 @@ def reads_at_size(run: Run, rows: int = 10_000_000, memory_mib: int = 2048, roun
     for workload, turn in product(("read", "slice"), range(rounds + 1)):
         more = f"--workload {workload} --skip-load --seed {100 + turn}"
         loads = {n: nodes[n].bench(f"{more} {flags}", duration) for n in sorted(nodes, reverse=turn % 2 == 1)}
-        # Round 0 fills the caches.
-        for number, load in sorted(loads.items()) if turn else []:
-            figures = {**load.figures(), "CPU_ratio": load.cpu_us / loads[1].cpu_us}
+        # Round 0 only fills the caches.
+        if turn == 0:
+            continue
+        for number, load in sorted(loads.items()):
+            figures = load.figures() | ({"CPU_ratio": load.cpu_us / loads[1].cpu_us} if number > 1 else {})
             run.table("workload", "binary").add(workload, f"{number}: {run.binaries[number - 1]}", **figures)
