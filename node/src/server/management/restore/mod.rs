@@ -23,6 +23,7 @@ mod roles;
 mod tables;
 mod undo;
 mod until;
+mod write_queue;
 mod writer;
 
 use std::collections::BTreeSet;
