@@ -12,7 +12,7 @@ use super::RocksEngine;
 use super::errors::shim_error;
 use super::file_writer::Factory;
 use crate::engine::row_files::FileFactory;
-use crate::engine::{EngineError, IngestionCommit, Space, StagedEntries, StagedFile};
+use crate::engine::{Engine, EngineError, IngestionCommit, Space, StagedEntries, StagedFile};
 
 /// Beginning of the names of files that are written to be ingested. What a crash leaves of them is removed at the next start.
 pub(super) const INGESTED: &str = "ingest-";
@@ -21,6 +21,8 @@ pub(super) const INGESTED: &str = "ingest-";
 const INGESTED_BYTES_MIN: usize = 4 << 20;
 /// A smaller memtable is not flushed ahead of an ingestion, in bytes.
 const FLUSHED_BYTES_MIN: u64 = 2 << 20;
+/// Writes fill the next memtable during each flush. Very fast writers would otherwise delay an ingestion for ever.
+const FLUSHES_AHEAD_MAX: usize = 4;
 
 impl RocksEngine {
     /// Gets entries ready: many are written to a file.
@@ -45,13 +47,19 @@ impl RocksEngine {
         self.check()?;
         let spaces: BTreeSet<Space> = files.iter().map(|file| file.space).collect();
         for space in spaces {
-            let unflushed_bytes =
-                self.db.property_int_value_cf(self.family(space)?, properties::CUR_SIZE_ALL_MEM_TABLES);
-            if unflushed_bytes.ok().flatten().is_none_or(|bytes| bytes >= FLUSHED_BYTES_MIN) {
+            for _ in 0..FLUSHES_AHEAD_MAX {
+                if self.unflushed_bytes(space)? < FLUSHED_BYTES_MIN {
+                    break;
+                }
                 self.stop_on(self.db.flush_cf(self.family(space)?))?;
             }
         }
         Ok(())
+    }
+
+    fn unflushed_bytes(&self, space: Space) -> Result<u64, EngineError> {
+        let size_bytes = self.db.property_int_value_cf(self.family(space)?, properties::CUR_SIZE_ALL_MEM_TABLES);
+        Ok(size_bytes.ok().flatten().unwrap_or(u64::MAX))
     }
 
     /// Links files into the store, and syncs them. The result makes them part of the data.
@@ -65,6 +73,8 @@ impl RocksEngine {
         let prepared = Prepared::new(&self.db, &paths.collect::<Result<Vec<_>, EngineError>>()?).map_err(failed)?;
         self.pace_background(files.len() * INGESTED_BYTES_MIN);
         self.flush_ahead_of(&files)?;
+        // Writes also wait for a sync of the log at the commit, so little should be left for that.
+        self.sync()?;
         Ok(Box::new(move || {
             self.check()?;
             self.hold_up_writes(|| {
@@ -103,7 +113,7 @@ mod tests {
     use super::*;
     use crate::engine::rocks::RocksSettings;
     use crate::engine::row_files::RowFiles;
-    use crate::engine::{Batch, DiskLimit, Durability, Engine, Volume};
+    use crate::engine::{Batch, DiskLimit, Durability, Volume};
 
     /// A file whose bounds enclose the key `m`.
     fn file_around_m(engine: &RocksEngine) -> StagedFile {
@@ -114,6 +124,11 @@ mod tests {
         let mut batch = Batch::new();
         batch.put(Space::Rows, &b"m"[..], value);
         engine.write(batch, Durability::Sync).unwrap();
+    }
+
+    /// 7 MB that do not compress.
+    fn noise() -> Vec<u8> {
+        (0..900_000u32).flat_map(|n| xxhash_rust::xxh3::xxh3_64(&n.to_be_bytes()).to_be_bytes()).collect()
     }
 
     fn count_files(engine: &RocksEngine) -> usize {
@@ -145,12 +160,28 @@ mod tests {
         let commit = engine.begin_ingest(vec![file_around_m(&engine)]).unwrap();
         // At this rate, the flush would take two hours, and the test would be ended.
         engine.limit_background_writes(1_000);
-        write_m(
-            &engine,
-            (0..900_000u32).flat_map(|n| xxhash_rust::xxh3::xxh3_64(&n.to_be_bytes()).to_be_bytes()).collect(),
-        );
+        write_m(&engine, noise());
         commit().unwrap();
         assert_eq!(engine.stats().unwrap().background_write_limit_bytes_per_s, 1_000);
+    }
+
+    #[test]
+    fn what_is_written_during_the_flush_is_also_flushed_before_writes_wait() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
+        let (file, rows) = (file_around_m(&engine), engine.family(Space::Rows).unwrap());
+        write_m(&engine, noise());
+        engine.limit_background_writes(1_000);
+        std::thread::scope(|scope| {
+            let linking = scope.spawn(|| engine.begin_ingest(vec![file]).map(drop));
+            while engine.db.property_int_value_cf(rows, properties::NUM_IMMUTABLE_MEM_TABLE).unwrap() == Some(0) {
+                std::thread::yield_now();
+            }
+            write_m(&engine, noise());
+            engine.limit_background_writes(0);
+            linking.join().unwrap().unwrap();
+        });
+        assert!(engine.unflushed_bytes(Space::Rows).unwrap() < FLUSHED_BYTES_MIN);
     }
 
     #[test]
