@@ -38,6 +38,8 @@ fn is_mended(replicas: &mut Replicas, key: i64) {
 
 fn altered_replicas(name: &str, settings: &[(&str, &str)]) -> (Replicas, i64) {
     let mut replicas = Replicas::new(name, settings);
+    // A session hashes the leaves only if most rows are new since the last one. So the table's first session must end before the writes.
+    replicas.compare();
     replicas.write(&(0..3_000).collect::<Vec<_>>(), Some(0), All);
     replicas.compare();
     replicas.cluster.node(1).stop();
