@@ -24,14 +24,15 @@ RELEASE = $(firstword $(shell tail -n 1 .ci/releases.txt))
 
 .PHONY: help env demo test soak check fmt bench fuzz fuzz-planted build dist perf setup-build setup-test deny
 .PHONY: book setup-book setup-lint setup-all setup-semver semver released-items test-slow test-ecosystem test-instructions record-seeds
+.PHONY: build-tests
 
 help:
 	@echo 'make demo    build quickly, and start a cluster of three nodes on loopback with a shell'
 	@echo 'make test    one build, and the tests in their short forms; the summary comes last'
 	@echo 'make test-slow          the planted bugs, and the tests with much data; in the build of make test'
 	@echo 'make test-ecosystem     the tests with drivers of other languages, a browser and Kubernetes'
-	@echo 'make test-instructions  the instruction counts of requests, in a release build'
-	@echo '.ci/run      those four, the lints, the licences and the released Rust items'
+	@echo '.ci/run      those three, the lints, the licences and the released Rust items'
+	@echo 'make test-instructions  the instruction counts of requests, in a release build; also a part of make soak'
 	@echo 'make soak    the long forms of the tests: hours'
 	@echo 'make record-seeds       record the seeds of the planted bugs and of the mixed scenario, if a summary reports stale seeds'
 	@echo 'make released-items     check that the crates keep the released Rust items, and that only the driver offers more'
@@ -77,6 +78,9 @@ demo: setup-build
 	$(CARGO) build --locked --bin starling
 	@echo 'This is the quick build, with assertions and little optimisation. To measure or deploy, use `make build`.'
 	@"$(CARGO_TARGET_DIR)/debug/starling" demo
+
+build-tests: setup-test
+	$(CARGO) t --locked --no-run
 
 test: setup-test
 	@.ci/tests core
