@@ -1,6 +1,6 @@
 //! Group commit: writes are collected in a bounded queue and committed in batches. Pure.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use starling_model::model::{Mutation, Partition, Row};
@@ -81,6 +81,15 @@ impl Write {
         }
     }
 
+    /// What it writes to this node's tables.
+    pub(crate) fn mutations(&self) -> &[Mutation] {
+        match self {
+            Write::Apply(mutation) => std::slice::from_ref(mutation),
+            Write::Group(group) => &group.mutations,
+            Write::Hint(_) | Write::Record(_) => &[],
+        }
+    }
+
     fn size_bytes(&self) -> usize {
         match self {
             Write::Apply(mutation) => size_bytes(mutation),
@@ -106,7 +115,10 @@ pub struct Pending<T> {
 pub struct Committer<T> {
     limits: CommitterLimits,
     queue: VecDeque<Pending<T>>,
-    /// Number of writes that are queued or being written.
+    /// The writes that wait for an ingestion, oldest first, and their tokens.
+    deferred: Vec<Pending<T>>,
+    deferred_tokens: BTreeSet<Token>,
+    /// Number of writes that are queued, deferred or being written.
     count: usize,
     bytes: usize,
 }
@@ -114,7 +126,8 @@ pub struct Committer<T> {
 impl<T> Committer<T> {
     /// An empty queue.
     pub fn new(limits: CommitterLimits) -> Self {
-        Committer { limits, queue: VecDeque::new(), count: 0, bytes: 0 }
+        let (queue, deferred, deferred_tokens) = Default::default();
+        Committer { limits, queue, deferred, deferred_tokens, count: 0, bytes: 0 }
     }
 
     /// Queues a write. Returns the ticket if the queue is full.
@@ -134,8 +147,19 @@ impl<T> Committer<T> {
     /// Moves the next batch into `batch`, oldest first; it stays empty if nothing is queued. The batch counts against
     /// the limits until [`Committer::complete`].
     pub fn take_batch(&mut self, batch: &mut Vec<Pending<T>>) {
+        self.take_batch_or_defer(batch, |_| false);
+    }
+
+    /// Like [`Committer::take_batch`], but sets some writes aside until [`Committer::resume_deferred`]. The later writes of their tokens
+    /// wait too, so that the writes of a token keep their order.
+    pub(crate) fn take_batch_or_defer(&mut self, batch: &mut Vec<Pending<T>>, must_wait: impl Fn(&Write) -> bool) {
         let mut bytes = 0;
         while let Some(next) = self.queue.front() {
+            if must_wait(&next.write) || self.deferred_tokens.contains(&next.write.token()) {
+                self.deferred_tokens.insert(next.write.token());
+                self.deferred.extend(self.queue.pop_front());
+                continue;
+            }
             let is_full =
                 batch.len() >= self.limits.batch_count_max || bytes + next.size_bytes > self.limits.batch_bytes_max;
             if !batch.is_empty() && is_full {
@@ -144,6 +168,16 @@ impl<T> Committer<T> {
             bytes += next.size_bytes;
             batch.extend(self.queue.pop_front());
         }
+    }
+
+    /// Puts the deferred writes back at the front of the queue.
+    pub(crate) fn resume_deferred(&mut self) {
+        self.deferred.drain(..).rev().for_each(|pending| self.queue.push_front(pending));
+        self.deferred_tokens.clear();
+    }
+
+    pub(crate) fn deferred(&self) -> usize {
+        self.deferred.len()
     }
 
     /// A batch was written or has failed, and no longer counts against the limits.

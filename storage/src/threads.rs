@@ -19,10 +19,12 @@ use crate::commit_delay::CommitDelay;
 use crate::committer::{Committer, CommitterLimits, Pending, Write};
 use crate::engine::Durability;
 use crate::shared::StoreError;
-use crate::store::Store;
+use crate::store::{Committed, Store};
 
 /// Maximum number of keys that are folded after a batch, so that writes do not wait for long.
 const FOLDS_PER_TURN: usize = 16;
+/// How often an idle committer looks whether its deferred writes may go on. They wait only during an ingestion.
+const DEFERRED_POLL: Duration = Duration::from_millis(1);
 
 /// When a write is acknowledged (`commitlog_sync`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,6 +235,7 @@ impl<C: Completion> Drop for Ending<'_, C> {
             {
                 let mut state = self.0.state.lock();
                 state.is_closing = true;
+                state.committer.resume_deferred();
                 state.committer.take_batch(&mut waiting);
                 state.committer.complete(&waiting);
             }
@@ -253,27 +256,49 @@ fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mut period
     let _ending = Ending(shard);
     let mut batch: Vec<Pending<C>> = Vec::new();
     let durability = if periodic.is_none() { Durability::Sync } else { Durability::NoSync };
+    let mut ended_deferrals = 0;
     loop {
-        let is_closing = wait(shard, periodic.as_ref().and_then(PeriodicSync::due), &mut batch);
-        if !batch.is_empty() {
+        wait(shard, periodic.as_ref().and_then(PeriodicSync::due));
+        let (deferred, mut state) = (store.deferrals().lock(), shard.state.lock());
+        let is_closing = state.is_closing;
+        if std::mem::replace(&mut ended_deferrals, deferred.ended) != deferred.ended || is_closing {
+            state.committer.resume_deferred();
+        }
+        let must_wait = |write: &Write| !is_closing && write.mutations().iter().any(|one| deferred.cover(one));
+        state.committer.take_batch_or_defer(&mut batch, must_wait);
+        drop(state);
+        let outcome = (!batch.is_empty()).then(|| {
             periodic.iter_mut().for_each(PeriodicSync::note_write);
-            commit(store, shard, &mut batch, durability);
+            commit(store, shard, &batch, durability)
+        });
+        drop(deferred);
+        if let Some(outcome) = outcome {
+            complete_batch(&mut batch, outcome);
         }
         periodic.iter_mut().for_each(PeriodicSync::begin_if_due);
-        // A failed fold changes nothing. A failed engine is reported by the next write.
-        let _ = store.folds().fold_pending(number, FOLDS_PER_TURN);
+        fold(store, number);
         if is_closing && batch.is_empty() && shard.state.lock().committer.waiting() == 0 {
             return;
         }
     }
 }
 
-/// Waits for work until the log has to be synced, then for more of it where the last batch was synced, and takes the next
-/// batch. Returns whether the committer is closing.
-fn wait<C>(shard: &Shard<C>, sync_at: Option<Instant>, batch: &mut Vec<Pending<C>>) -> bool {
+/// Folds wait for the end of each deferral, because they could write to its ranges.
+fn fold(store: &Store, shard: usize) {
+    let deferred = store.deferrals().lock();
+    if deferred.is_empty() {
+        // A failed fold changes nothing. A failed engine is reported by the next write.
+        let _ = store.folds().fold_pending(shard, FOLDS_PER_TURN);
+    }
+}
+
+/// Waits for work until the log has to be synced, and then for more of it where the last batch was synced.
+fn wait<C>(shard: &Shard<C>, sync_at: Option<Instant>) {
     let mut state = shard.state.lock();
+    let poll_at = (state.committer.deferred() > 0).then(|| Instant::now() + DEFERRED_POLL);
+    let wake_at = sync_at.into_iter().chain(poll_at).min();
     while state.committer.waiting() == 0 && !state.is_closing && !state.is_nudged {
-        match sync_at {
+        match wake_at {
             Some(at) if shard.wake.wait_until(&mut state, at).timed_out() => break,
             Some(_) => {}
             None => shard.wake.wait(&mut state),
@@ -286,24 +311,31 @@ fn wait<C>(shard: &Shard<C>, sync_at: Option<Instant>, batch: &mut Vec<Pending<C
         }
     }
     state.is_nudged = false;
-    state.committer.take_batch(batch);
-    state.is_closing
 }
 
-fn commit<C: Completion>(store: &Store, shard: &Shard<C>, batch: &mut Vec<Pending<C>>, durability: Durability) {
+fn commit<C: Completion>(
+    store: &Store,
+    shard: &Shard<C>,
+    batch: &[Pending<C>],
+    durability: Durability,
+) -> Result<Committed, StoreError> {
     batch.first().inspect(|first| first.ticket.before_batch());
     let started_us = shard.now_us();
     let outcome = store.commit_each(batch.iter().map(|pending| &pending.write), durability);
     {
         let mut state = shard.state.lock();
         if durability == Durability::Sync {
-            let under_way = state.committer.count();
+            let under_way = state.committer.count() - state.committer.deferred();
             state.delay.record(started_us, shard.now_us(), under_way);
         }
         state.committer.complete(batch);
     }
     shard.batches.fetch_add(1, Ordering::Relaxed);
     shard.mutations.fetch_add(batch.len() as u64, Ordering::Relaxed);
+    outcome
+}
+
+fn complete_batch<C: Completion>(batch: &mut Vec<Pending<C>>, outcome: Result<Committed, StoreError>) {
     let mut refused = outcome.map(|committed| committed.refused.into_iter().peekable());
     C::around_batch(|| {
         for (index, pending) in batch.drain(..).enumerate() {
@@ -315,4 +347,62 @@ fn commit<C: Completion>(store: &Store, shard: &Shard<C>, batch: &mut Vec<Pendin
             complete_ticket(pending.ticket, outcome);
         }
     });
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::mpsc::{Receiver, channel};
+
+    use starling_model::model::{Mutation, Partition, TableId, TableRef};
+    use starling_ring::Token;
+
+    use super::*;
+    use crate::committer::Group;
+    use crate::engine::memory::{MemoryEngine, MemorySettings};
+    use crate::shared::deferral::Deferral;
+    use crate::store::StoreSettings;
+
+    type Ticket = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
+    const INGESTED: TableRef = TableRef { id: TableId(1024), incarnation: 0 };
+    const OTHER: TableRef = TableRef { id: TableId(1025), incarnation: 0 };
+
+    /// Submits writes to one committer while the tokens 11 to 20 of one table are deferred. `check` gets the numbers of the
+    /// acknowledged writes.
+    fn submit_deferred(check: impl FnOnce(Deferral<'_>, CommitterThreads<Ticket>, &Receiver<usize>)) {
+        let engine = Arc::new(MemoryEngine::new(MemorySettings::default()));
+        let store = Arc::new(Store::open(engine, StoreSettings { shards: 1, ..StoreSettings::default() }).unwrap());
+        let threads = CommitterThreads::start(store.clone(), CommitterLimits::default(), SyncMode::Batch).unwrap();
+        let deferral = store.deferrals().begin(vec![(INGESTED, (Token(10), Token(20)))]);
+        let mutation =
+            |table, token| Mutation { table, issue_stamp: 0, partition: Partition::empty(Token(token), "key".into()) };
+        let group = Group { token: Token(12), mutations: vec![mutation(OTHER, 12), mutation(INGESTED, 12)], epoch: 0 };
+        let plain = [(INGESTED, 20), (OTHER, 20), (OTHER, 15), (INGESTED, 10), (INGESTED, 21)];
+        let writes = [Write::Group(group)].into_iter().chain(plain.map(|(table, token)| mutation(table, token).into()));
+        let (sender, acknowledged) = channel();
+        for (number, write) in writes.enumerate() {
+            let sender = sender.clone();
+            let ticket: Ticket = Box::new(move |outcome| sender.send(outcome.map(|()| number).unwrap()).unwrap());
+            assert!(threads.submit(write, ticket).is_ok());
+        }
+        assert_eq!(Vec::from_iter(acknowledged.iter().take(3)), [3, 4, 5]);
+        check(deferral, threads, &acknowledged);
+    }
+
+    #[test]
+    fn other_writes_go_on_and_the_deferred_writes_follow_in_order() {
+        submit_deferred(|deferral, _threads, acknowledged| {
+            assert!(acknowledged.try_recv().is_err());
+            drop(deferral);
+            assert_eq!(Vec::from_iter(acknowledged.iter().take(3)), [0, 1, 2]);
+        });
+    }
+
+    #[test]
+    fn a_committer_that_closes_commits_its_deferred_writes() {
+        submit_deferred(|_deferral, threads, acknowledged| {
+            drop(threads);
+            assert_eq!(Vec::from_iter(acknowledged.try_iter()), [0, 1, 2]);
+        });
+    }
 }

@@ -28,7 +28,15 @@ mod bridge {
         unsafe fn add_file(self: Pin<&mut Job>, family: *mut RawFamily, path: &[u8]);
         fn prepare(self: Pin<&mut Job>) -> Result<()>;
         fn commit(self: Pin<&mut Job>) -> Result<()>;
+        unsafe fn is_in_memtables(db: *mut RawDb, family: *mut RawFamily, start: &[u8], end: &[u8]) -> bool;
     }
+}
+
+/// Whether the memtables have an entry among the keys `start..end`. Unlike a cursor, this also sees deletions. The column family must
+/// belong to `db`.
+pub fn is_in_memtables(db: &DB, family: &ColumnFamily, start: &[u8], end: &[u8]) -> bool {
+    // SAFETY: both are borrowed during the call, which keeps no pointer.
+    unsafe { bridge::is_in_memtables(db.as_raw_ptr().cast(), family.inner().cast(), start, end) }
 }
 
 /// Files that are linked into a database's directory, and not visible yet. Dropping this removes the links.
@@ -56,7 +64,7 @@ impl<'a> Prepared<'a> {
     }
 
     /// Makes all files visible at once, durably, and removes their original paths. RocksDB first flushes each memtable that has
-    /// keys within a file's bounds.
+    /// keys within a file's bounds, and all writes wait for that too.
     pub fn commit(mut self) -> Result<(), Error> {
         self.job.pin_mut().commit()
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -32,6 +33,12 @@ pub trait FileWriter {
 pub trait RowFiles {
     /// Flushes the memtables of rows.
     fn flush_rows(&self) -> Result<(), EngineError>;
+
+    /// Flushes each space whose memtables have any of these stored keys, without the limit of background writes.
+    #[doc(hidden)]
+    fn flush_overlapping(&self, _keys: &[(Space, Range<Vec<u8>>)]) -> Result<(), EngineError> {
+        Ok(())
+    }
 
     /// About `bytes_max` of a range of stored keys. `keys` has the start of the range, the next key and the end of the range. The result
     /// may have values that were replaced or deleted after the last flush. `None` means that the keys have to be read as rows.

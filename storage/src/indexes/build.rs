@@ -126,8 +126,7 @@ impl Indexer {
             *state.run.lock() = Some(run);
         } else {
             progress.remove_unindexed(&run.rows);
-            // The caching engine would empty the row cache at each ingestion.
-            let mut batch = run.store(self.shared.windows.stored())?;
+            let mut batch = run.store(&self.shared, state.index.table)?;
             batch.put(Space::Indexes, state.index.state_key(), progress.encode());
             self.shared.engine.write(batch, Durability::NoSync)?;
             *state.progress.lock() = progress;

@@ -3,9 +3,13 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use starling_model::key;
+use starling_model::model::TableRef;
+use starling_ring::Token;
 
 use super::state::KeyRange;
-use crate::engine::{Batch, Engine, EngineError, Space};
+use crate::engine::{Batch, EngineError, Space};
+use crate::shared::Shared;
 
 /// A run ends at this size in bytes, or after so many steps. A restart loses the unfinished run.
 const BYTES_MAX: usize = 12 << 20;
@@ -42,7 +46,9 @@ impl Run {
     }
 
     /// Ingests the entries, or else returns the batch that writes them.
-    pub fn store(mut self, engine: &dyn Engine) -> Result<Batch, EngineError> {
+    pub fn store(mut self, shared: &Shared, table: TableRef) -> Result<Batch, EngineError> {
+        // The caching engine would empty the row cache at each ingestion.
+        let engine = shared.windows.stored();
         let (bytes, mut batch) = (Bytes::from(self.bytes), Batch::new());
         let entry = |at: &Range<u32>| &bytes[at.start as usize..at.end as usize];
         let Some(files) =
@@ -58,6 +64,12 @@ impl Run {
         let factory = files.factory(Space::Indexes, false)?;
         let mut writer = factory.create()?;
         self.entries.iter().try_for_each(|at| writer.add(entry(at), &[]).map(drop))?;
-        engine.begin_ingest(vec![writer.finish()?])?().map(|()| batch)
+        let commit = engine.begin_ingest(vec![writer.finish()?])?;
+        let bounds = self.entries.first().zip(self.entries.last());
+        let keys =
+            bounds.map(|(first, last)| (Space::Indexes, entry(first).to_vec()..key::successor(entry(last)).to_vec()));
+        // A write to any row can add an entry between those of the file.
+        let _deferral = shared.defer_and_flush(vec![(table, (Token::MIN, Token::MAX))], keys.as_slice())?;
+        commit().map(|()| batch)
     }
 }

@@ -125,18 +125,18 @@ impl RangeTransfers {
         count_max: usize,
         streamed: impl Iterator<Item = &'a mut StagedStream>,
     ) -> Result<bool, StoreError> {
-        let (mut files, mut taken, mut parts) = (Vec::new(), Vec::<Range<Vec<u8>>>::new(), Vec::new());
+        let (mut files, mut taken, mut parts) = (Vec::new(), Vec::<(Space, Range<Vec<u8>>)>::new(), Vec::new());
         for part in streamed {
             let earlier = taken.len();
             // RocksDB would give all files sequence numbers if any two of them overlapped.
-            let fitting = part.files.extract_if(.., |(_, keys)| {
+            let fitting = part.files.extract_if(.., |(file, keys)| {
                 let fits = taken.len() < count_max
-                    && taken.iter().all(|other| other.end <= keys.start || keys.end <= other.start);
-                taken.extend(fits.then(|| keys.clone()));
+                    && taken.iter().all(|(_, other)| other.end <= keys.start || keys.end <= other.start);
+                taken.extend(fits.then(|| (file.space, keys.clone())));
                 fits
             });
             files.extend(fitting.map(|(file, _)| file));
-            let unindexed = Vec::from_iter(taken[earlier..].iter().flat_map(|keys| part.tokens_around(keys)));
+            let unindexed = Vec::from_iter(taken[earlier..].iter().flat_map(|(_, keys)| part.tokens_around(keys)));
             parts.extend((taken.len() > earlier).then_some((&*part, unindexed)));
         }
         if files.is_empty() {
@@ -146,6 +146,8 @@ impl RangeTransfers {
         let _index_work = self.indexer.pause();
         parts.iter().try_for_each(|(part, unindexed)| self.indexer.mark_unindexed(part.table, unindexed))?;
         let commit = self.shared.engine.begin_ingest(files)?;
+        let ranges = changed.iter().flat_map(|part| part.ranges.iter().map(|range| (part.table, *range)));
+        let _deferral = self.shared.defer_and_flush(ranges.collect(), &taken)?;
         self.change_ranges(&changed, Batch::new(), true, || {
             // As files do not go through the log, the marks of what they change have to be durable before.
             self.shared.engine.sync()?;

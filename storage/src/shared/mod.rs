@@ -3,6 +3,7 @@
 mod arena;
 pub mod cursor;
 pub mod dead_runs;
+pub mod deferral;
 mod error;
 pub mod filter;
 mod heavy_hitters;
@@ -29,6 +30,7 @@ pub use stats::StoreStats;
 
 use crate::engine::{Direction, Engine, Space};
 use crate::windows::{self, Windows};
+use deferral::Deferrals;
 use filter::HeaderFilter;
 use settling::Settling;
 use shards::Shards;
@@ -41,6 +43,7 @@ pub(crate) struct Shared {
     pub settling: Settling,
     pub settings: StoreSettings,
     pub shards: Shards,
+    pub deferrals: Deferrals,
     pub filter: HeaderFilter,
     pub tables: ShardedLock<Tables>,
     pub has_stubs: AtomicBool,

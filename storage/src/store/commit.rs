@@ -21,6 +21,7 @@ use crate::hints::Hint;
 use crate::indexes::{EntryRoom, Indexes};
 use crate::outbox::{Captures, Outbox};
 use crate::purge::dropped_columns;
+use crate::shared::deferral::Deferrals;
 use crate::shared::shards::LockedShard;
 use crate::shared::tables::Tables;
 use crate::shared::{Refusal, StoreError};
@@ -173,6 +174,10 @@ impl Store {
         }
         debug_assert!(committed.refused.is_sorted_by(|a, b| a.0 < b.0), "callers match refusals to writes in order");
         Ok(committed)
+    }
+
+    pub(crate) fn deferrals(&self) -> &Deferrals {
+        &self.shared.deferrals
     }
 
     /// The tokens of a table that were written since the last call. `None` means that any token may have been written. A table can have

@@ -85,8 +85,19 @@ impl Store {
         let trees = Arc::new(TreeState::new(trees::open(&*engine, || stored_tables(&*engine), &settings)?));
         let indexes = Arc::new(ShardedLock::new(Indexes::load(&*engine, settings.is_read_only)?));
         let shards = Shards::new(settings.shards.clamp(1, 64));
-        let (tables, has_stubs, stats, settling) = Default::default();
-        let shared = Arc::new(Shared { engine, settings, shards, filter, tables, has_stubs, stats, windows, settling });
+        let (tables, has_stubs, stats, settling, deferrals) = Default::default();
+        let shared = Arc::new(Shared {
+            engine,
+            settings,
+            shards,
+            filter,
+            tables,
+            has_stubs,
+            stats,
+            windows,
+            settling,
+            deferrals,
+        });
         let indexer = Arc::new(Indexer::new(shared.clone(), indexes.clone()));
         let on_cleared = Box::new(move |table| indexes.read().request_full_sweep(table));
         let reclaimer = Arc::new(Reclaimer::open(shared.clone(), trees.clone(), on_cleared)?);

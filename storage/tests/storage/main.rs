@@ -10,6 +10,7 @@ mod groups;
 mod hints;
 mod hooked_engine;
 mod indexes;
+mod ingestion;
 mod keys;
 mod large_indexed_rows;
 mod large_values;

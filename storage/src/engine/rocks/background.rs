@@ -42,7 +42,7 @@ pub(super) struct BackgroundWrites {
     /// The time at which the limit allows all writes so far.
     allowed_at: Mutex<Instant>,
     pub(super) delayed_us: AtomicU64,
-    /// The number of threads that hold up all writes. Flushes and compactions have no limit meanwhile.
+    /// The number of threads that hold up writes. Flushes and compactions have no limit meanwhile.
     blockers: AtomicU64,
     /// For each space, how many of its files in level 0 may be ingested files.
     pub(super) ingested_files: [AtomicU64; Space::ALL.len()],
@@ -135,12 +135,19 @@ impl RocksEngine {
     /// Runs work during which RocksDB accepts no writes, and counts its time as a stall. The work may wait for a flush, so flushes
     /// have no limit meanwhile.
     pub(super) fn hold_up_writes<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (background, began) = (&self.background, Instant::now());
+        let began = Instant::now();
+        let outcome = self.without_background_limit(work);
+        self.background.delayed_us.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+        outcome
+    }
+
+    /// Runs work that waits for a flush, and that writes wait for.
+    pub(super) fn without_background_limit<T>(&self, work: impl FnOnce() -> T) -> T {
+        let background = &self.background;
         background.blockers.fetch_add(1, Ordering::Relaxed);
         background.limiter.set_bytes_per_s(UNLIMITED_BYTES_PER_S);
         let outcome = work();
         background.blockers.fetch_sub(1, Ordering::Relaxed);
-        background.delayed_us.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
         background.follow(self.backlog());
         outcome
     }

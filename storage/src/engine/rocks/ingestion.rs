@@ -185,6 +185,21 @@ mod tests {
     }
 
     #[test]
+    fn only_a_memtable_that_overlaps_is_flushed_and_a_deletion_counts() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
+        let mut batch = Batch::new();
+        (0..10_000u32).for_each(|n| batch.put(Space::Rows, format!("{}{n}", ["a", "z"][n as usize % 2]), "value"));
+        batch.delete(Space::Rows, "m");
+        engine.write(batch, Durability::NoSync).unwrap();
+        let files_after = |start: &str, end: &str| {
+            engine.flush_overlapping(&[(Space::Rows, start.into()..end.into())]).unwrap();
+            engine.sorted_files().unwrap().len()
+        };
+        assert_eq!([files_after("b", "m"), files_after("n", "z"), files_after("b", "n")], [0, 0, 1]);
+    }
+
+    #[test]
     fn ingested_files_stall_no_write_and_are_limited() {
         let directory = tempfile::tempdir().unwrap();
         // Without free space, no compaction starts.

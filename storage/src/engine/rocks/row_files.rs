@@ -1,6 +1,7 @@
 //! Reads the stored blocks of a range for a new replica, and creates the files for them there.
 
 use std::io::{self, Write};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,6 +46,17 @@ impl RowFiles for RocksEngine {
     fn flush_rows(&self) -> Result<(), EngineError> {
         self.check()?;
         self.stop_on(self.db.flush_cf(self.family(Space::Rows)?))
+    }
+
+    fn flush_overlapping(&self, keys: &[(Space, Range<Vec<u8>>)]) -> Result<(), EngineError> {
+        self.check()?;
+        for (space, keys) in keys {
+            let family = self.family(*space)?;
+            if starling_ingestion::is_in_memtables(&self.db, family, &keys.start, &keys.end) {
+                self.without_background_limit(|| self.stop_on(self.db.flush_cf(family)))?;
+            }
+        }
+        Ok(())
     }
 
     fn cut(&self, keys @ [first, start, end]: [&[u8]; 3], bytes_max: usize) -> Result<Option<Finished>, EngineError> {
