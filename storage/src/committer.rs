@@ -53,7 +53,8 @@ pub struct Group {
     pub epoch: u64,
 }
 
-/// Stores or removes a value of the node's own metadata. Storing is always synced.
+/// Stores or removes a value of the node's own metadata. Storing is always synced. A removal follows all earlier writes of its committer,
+/// so it can serve as a barrier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// Chooses the committer. Records with the same token are written in order.
@@ -155,7 +156,9 @@ impl<T> Committer<T> {
     pub(crate) fn take_batch_or_defer(&mut self, batch: &mut Vec<Pending<T>>, must_wait: impl Fn(&Write) -> bool) {
         let mut bytes = 0;
         while let Some(next) = self.queue.front() {
-            if must_wait(&next.write) || self.deferred_tokens.contains(&next.write.token()) {
+            let is_barrier =
+                !self.deferred.is_empty() && matches!(next.write, Write::Record(Record { value: None, .. }));
+            if is_barrier || must_wait(&next.write) || self.deferred_tokens.contains(&next.write.token()) {
                 self.deferred_tokens.insert(next.write.token());
                 self.deferred.extend(self.queue.pop_front());
                 continue;

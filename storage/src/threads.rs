@@ -259,8 +259,8 @@ fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mut period
     let mut ended_deferrals = 0;
     loop {
         wait(shard, periodic.as_ref().and_then(PeriodicSync::due));
-        let (deferred, mut state) = (store.deferrals().lock(), shard.state.lock());
-        let is_closing = state.is_closing;
+        let (turn, mut state) = (store.deferrals().turn(number), shard.state.lock());
+        let (deferred, is_closing) = (&turn.deferred, state.is_closing);
         if std::mem::replace(&mut ended_deferrals, deferred.ended) != deferred.ended || is_closing {
             state.committer.resume_deferred();
         }
@@ -271,7 +271,7 @@ fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mut period
             periodic.iter_mut().for_each(PeriodicSync::note_write);
             commit(store, shard, &batch, durability)
         });
-        drop(deferred);
+        drop(turn);
         if let Some(outcome) = outcome {
             complete_batch(&mut batch, outcome);
         }
@@ -285,8 +285,8 @@ fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mut period
 
 /// Folds wait for the end of each deferral, because they could write to its ranges.
 fn fold(store: &Store, shard: usize) {
-    let deferred = store.deferrals().lock();
-    if deferred.is_empty() {
+    let turn = store.deferrals().turn(shard);
+    if turn.deferred.is_empty() {
         // A failed fold changes nothing. A failed engine is reported by the next write.
         let _ = store.folds().fold_pending(shard, FOLDS_PER_TURN);
     }
@@ -358,7 +358,7 @@ mod tests {
     use starling_ring::Token;
 
     use super::*;
-    use crate::committer::Group;
+    use crate::committer::{Group, Record};
     use crate::engine::memory::{MemoryEngine, MemorySettings};
     use crate::shared::deferral::Deferral;
     use crate::store::StoreSettings;
@@ -379,13 +379,17 @@ mod tests {
         let group = Group { token: Token(12), mutations: vec![mutation(OTHER, 12), mutation(INGESTED, 12)], epoch: 0 };
         let plain = [(INGESTED, 20), (OTHER, 20), (OTHER, 15), (INGESTED, 10), (INGESTED, 21)];
         let writes = [Write::Group(group)].into_iter().chain(plain.map(|(table, token)| mutation(table, token).into()));
+        // The removal is a barrier for all earlier writes, whatever its token.
+        let records = [None, Some("value".into())].into_iter().zip(30..);
+        let records =
+            records.map(|(value, token)| Write::Record(Record { token: Token(token), key: "key".into(), value }));
         let (sender, acknowledged) = channel();
-        for (number, write) in writes.enumerate() {
+        for (number, write) in writes.chain(records).enumerate() {
             let sender = sender.clone();
             let ticket: Ticket = Box::new(move |outcome| sender.send(outcome.map(|()| number).unwrap()).unwrap());
             assert!(threads.submit(write, ticket).is_ok());
         }
-        assert_eq!(Vec::from_iter(acknowledged.iter().take(3)), [3, 4, 5]);
+        assert_eq!(Vec::from_iter(acknowledged.iter().take(4)), [3, 4, 5, 7]);
         check(deferral, threads, &acknowledged);
     }
 
@@ -394,7 +398,7 @@ mod tests {
         submit_deferred(|deferral, _threads, acknowledged| {
             assert!(acknowledged.try_recv().is_err());
             drop(deferral);
-            assert_eq!(Vec::from_iter(acknowledged.iter().take(3)), [0, 1, 2]);
+            assert_eq!(Vec::from_iter(acknowledged.iter().take(4)), [0, 1, 2, 6]);
         });
     }
 
@@ -402,7 +406,7 @@ mod tests {
     fn a_committer_that_closes_commits_its_deferred_writes() {
         submit_deferred(|_deferral, threads, acknowledged| {
             drop(threads);
-            assert_eq!(Vec::from_iter(acknowledged.try_iter()), [0, 1, 2]);
+            assert_eq!(Vec::from_iter(acknowledged.try_iter()), [0, 1, 2, 6]);
         });
     }
 }

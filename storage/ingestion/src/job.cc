@@ -47,13 +47,13 @@ void Job::commit() {
 
 std::unique_ptr<Job> new_job(rocksdb_t* db) { return std::make_unique<Job>(*db->rep); }
 
-bool is_in_memtables(rocksdb_t* db, rocksdb_column_family_handle_t* family, rust::Slice<const uint8_t> start,
-                     rust::Slice<const uint8_t> end) {
+uint64_t memtable_bytes(rocksdb_t* db, rocksdb_column_family_handle_t* family, rust::Slice<const uint8_t> start,
+                        rust::Slice<const uint8_t> end) {
   const auto key = [](auto bytes) { return rocksdb::Slice(reinterpret_cast<const char*>(bytes.data()), bytes.size()); };
   uint64_t count = 0, size_bytes = 0;
   // RocksDB estimates only large counts, so 0 is exact.
   db->rep->GetApproximateMemTableStats(family->rep, rocksdb::Range(key(start), key(end)), &count, &size_bytes);
-  return count > 0;
+  return size_bytes;
 }
 
 }  // namespace starling::ingestion

@@ -30,7 +30,7 @@ class Job {
 
 std::unique_ptr<Job> new_job(rocksdb_t* db);
 
-bool is_in_memtables(rocksdb_t* db, rocksdb_column_family_handle_t* family, rust::Slice<const uint8_t> start,
-                     rust::Slice<const uint8_t> end);
+uint64_t memtable_bytes(rocksdb_t* db, rocksdb_column_family_handle_t* family, rust::Slice<const uint8_t> start,
+                        rust::Slice<const uint8_t> end);
 
 }  // namespace starling::ingestion

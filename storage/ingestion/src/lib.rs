@@ -28,15 +28,15 @@ mod bridge {
         unsafe fn add_file(self: Pin<&mut Job>, family: *mut RawFamily, path: &[u8]);
         fn prepare(self: Pin<&mut Job>) -> Result<()>;
         fn commit(self: Pin<&mut Job>) -> Result<()>;
-        unsafe fn is_in_memtables(db: *mut RawDb, family: *mut RawFamily, start: &[u8], end: &[u8]) -> bool;
+        unsafe fn memtable_bytes(db: *mut RawDb, family: *mut RawFamily, start: &[u8], end: &[u8]) -> u64;
     }
 }
 
-/// Whether the memtables have an entry among the keys `start..end`. Unlike a cursor, this also sees deletions. The column family must
-/// belong to `db`.
-pub fn is_in_memtables(db: &DB, family: &ColumnFamily, start: &[u8], end: &[u8]) -> bool {
+/// Estimates the size of the keys `start..end` in the memtables. It is 0 only if they have no entry, not even a deletion. The column family
+/// must belong to `db`.
+pub fn memtable_bytes(db: &DB, family: &ColumnFamily, start: &[u8], end: &[u8]) -> u64 {
     // SAFETY: both are borrowed during the call, which keeps no pointer.
-    unsafe { bridge::is_in_memtables(db.as_raw_ptr().cast(), family.inner().cast(), start, end) }
+    unsafe { bridge::memtable_bytes(db.as_raw_ptr().cast(), family.inner().cast(), start, end) }
 }
 
 /// Files that are linked into a database's directory, and not visible yet. Dropping this removes the links.

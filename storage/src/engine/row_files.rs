@@ -34,7 +34,7 @@ pub trait RowFiles {
     /// Flushes the memtables of rows.
     fn flush_rows(&self) -> Result<(), EngineError>;
 
-    /// Flushes each space whose memtables have any of these stored keys, without the limit of background writes.
+    /// Flushes each space whose memtables have any of these stored keys. Writes to those keys wait meanwhile, so the time counts as a stall.
     #[doc(hidden)]
     fn flush_overlapping(&self, _keys: &[(Space, Range<Vec<u8>>)]) -> Result<(), EngineError> {
         Ok(())

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, MutexGuard};
 use starling_model::model::{Mutation, TableRef};
 use starling_ring::Token;
 
@@ -16,10 +16,19 @@ use crate::engine::{EngineError, Space};
 /// The tokens of a table after the first token, up to the second.
 pub(crate) type TableRange = (TableRef, (Token, Token));
 
-#[derive(Default)]
-pub(crate) struct Deferrals(RwLock<DeferredRanges>);
+pub(crate) struct Deferrals {
+    ranges: Mutex<Arc<DeferredRanges>>,
+    /// For each shard, the lock of its committer's [`Turn`].
+    turns: Vec<Mutex<()>>,
+}
 
-#[derive(Default)]
+/// A committer holds this from choosing its writes until they are written.
+pub(crate) struct Turn<'a> {
+    pub deferred: Arc<DeferredRanges>,
+    _lock: MutexGuard<'a, ()>,
+}
+
+#[derive(Clone, Default)]
 pub(crate) struct DeferredRanges {
     /// One list for each ingestion in flight.
     lists: Vec<Arc<[TableRange]>>,
@@ -38,7 +47,7 @@ impl DeferredRanges {
     }
 }
 
-/// The writes go on when this is dropped. Neither create nor drop it while a shard is locked.
+/// The writes go on when this is dropped.
 pub(crate) struct Deferral<'a> {
     deferrals: &'a Deferrals,
     ranges: Arc<[TableRange]>,
@@ -46,23 +55,29 @@ pub(crate) struct Deferral<'a> {
 
 impl Drop for Deferral<'_> {
     fn drop(&mut self) {
-        let mut deferred = self.deferrals.0.write();
+        let mut ranges = self.deferrals.ranges.lock();
+        let deferred = Arc::make_mut(&mut ranges);
         deferred.lists.retain(|list| !Arc::ptr_eq(list, &self.ranges));
         deferred.ended += 1;
     }
 }
 
 impl Deferrals {
-    /// Waits for the batches in flight. No later batch of a committer has a write to these ranges.
+    pub fn new(shards: usize) -> Self {
+        Deferrals { ranges: Mutex::default(), turns: (0..shards).map(|_| Mutex::default()).collect() }
+    }
+
+    /// Waits for the batches in flight, so no shard may be locked. No later batch of a committer has a write to these ranges.
     pub fn begin(&self, ranges: Vec<TableRange>) -> Deferral<'_> {
         let ranges = Arc::<[TableRange]>::from(ranges);
-        self.0.write().lists.push(ranges.clone());
+        Arc::make_mut(&mut self.ranges.lock()).lists.push(ranges.clone());
+        self.turns.iter().for_each(|turn| drop(turn.lock()));
         Deferral { deferrals: self, ranges }
     }
 
-    /// A committer holds this from choosing a batch until the batch is written.
-    pub fn lock(&self) -> RwLockReadGuard<'_, DeferredRanges> {
-        self.0.read()
+    pub fn turn(&self, shard: usize) -> Turn<'_> {
+        let lock = self.turns[shard].lock();
+        Turn { deferred: self.ranges.lock().clone(), _lock: lock }
     }
 }
 

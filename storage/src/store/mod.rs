@@ -31,6 +31,7 @@ use crate::engine::caching::CachingEngine;
 use crate::engine::{Engine, EngineSize};
 use crate::hints::HintLog;
 use crate::indexes::Indexes;
+use crate::shared::deferral::Deferrals;
 use crate::shared::filter::HeaderFilter;
 use crate::shared::shards::Shards;
 use crate::shared::{Shared, dead_runs, stored_tables};
@@ -85,7 +86,8 @@ impl Store {
         let trees = Arc::new(TreeState::new(trees::open(&*engine, || stored_tables(&*engine), &settings)?));
         let indexes = Arc::new(ShardedLock::new(Indexes::load(&*engine, settings.is_read_only)?));
         let shards = Shards::new(settings.shards.clamp(1, 64));
-        let (tables, has_stubs, stats, settling, deferrals) = Default::default();
+        let deferrals = Deferrals::new(shards.count());
+        let (tables, has_stubs, stats, settling) = Default::default();
         let shared = Arc::new(Shared {
             engine,
             settings,

@@ -20,7 +20,7 @@ const KEY: &[u8] = b"views/barrier";
 /// The tokens below this number cover all committers.
 const TOKENS: i64 = 64;
 
-/// Sends one write through each committer. A committer keeps the order of its writes.
+/// Sends the removal of a [`Record`] through each committer, where it follows all earlier writes.
 #[derive(Default)]
 pub(crate) struct Barrier {
     /// All writes have ended that were queued before this node adopted this epoch.

@@ -132,22 +132,15 @@ impl RocksEngine {
         }
     }
 
-    /// Runs work during which RocksDB accepts no writes, and counts its time as a stall. The work may wait for a flush, so flushes
+    /// Runs work that some or all writes wait for, and counts its time as a stall. The work may wait for a flush, so flushes
     /// have no limit meanwhile.
     pub(super) fn hold_up_writes<T>(&self, work: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        let outcome = self.without_background_limit(work);
-        self.background.delayed_us.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
-        outcome
-    }
-
-    /// Runs work that waits for a flush, and that writes wait for.
-    pub(super) fn without_background_limit<T>(&self, work: impl FnOnce() -> T) -> T {
-        let background = &self.background;
+        let (background, began) = (&self.background, Instant::now());
         background.blockers.fetch_add(1, Ordering::Relaxed);
         background.limiter.set_bytes_per_s(UNLIMITED_BYTES_PER_S);
         let outcome = work();
         background.blockers.fetch_sub(1, Ordering::Relaxed);
+        background.delayed_us.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
         background.follow(self.backlog());
         outcome
     }

@@ -5,8 +5,7 @@ use std::fs;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use rocksdb::properties;
-use starling_ingestion::Prepared;
+use starling_ingestion::{Prepared, memtable_bytes};
 
 use super::RocksEngine;
 use super::errors::shim_error;
@@ -57,9 +56,9 @@ impl RocksEngine {
         Ok(())
     }
 
+    /// RocksDB's property would include the Bloom filter, which takes megabytes even in an empty memtable.
     fn unflushed_bytes(&self, space: Space) -> Result<u64, EngineError> {
-        let size_bytes = self.db.property_int_value_cf(self.family(space)?, properties::CUR_SIZE_ALL_MEM_TABLES);
-        Ok(size_bytes.ok().flatten().unwrap_or(u64::MAX))
+        Ok(memtable_bytes(&self.db, self.family(space)?, &[], &[0xFF; 32]))
     }
 
     /// Links files into the store, and syncs them. The result makes them part of the data.
@@ -110,6 +109,8 @@ impl RocksEngine {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use rocksdb::properties;
+
     use super::*;
     use crate::engine::rocks::RocksSettings;
     use crate::engine::row_files::RowFiles;
@@ -185,6 +186,16 @@ mod tests {
     }
 
     #[test]
+    fn a_large_memtable_with_little_data_is_not_flushed_ahead() {
+        let directory = tempfile::tempdir().unwrap();
+        let settings = RocksSettings { write_buffer_bytes: 512 << 20, ..RocksSettings::default() };
+        let engine = RocksEngine::open(directory.path(), &settings).unwrap();
+        write_m(&engine, vec![1]);
+        let _commit = engine.begin_ingest(vec![file_around_m(&engine)]).unwrap();
+        assert_eq!(engine.sorted_files().unwrap().len(), 0);
+    }
+
+    #[test]
     fn only_a_memtable_that_overlaps_is_flushed_and_a_deletion_counts() {
         let directory = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(directory.path(), &RocksSettings::default()).unwrap();
@@ -197,6 +208,7 @@ mod tests {
             engine.sorted_files().unwrap().len()
         };
         assert_eq!([files_after("b", "m"), files_after("n", "z"), files_after("b", "n")], [0, 0, 1]);
+        assert!(engine.stats().unwrap().stalled_us > 0, "operators see the wait of the deferred writes");
     }
 
     #[test]

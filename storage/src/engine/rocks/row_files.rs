@@ -52,8 +52,8 @@ impl RowFiles for RocksEngine {
         self.check()?;
         for (space, keys) in keys {
             let family = self.family(*space)?;
-            if starling_ingestion::is_in_memtables(&self.db, family, &keys.start, &keys.end) {
-                self.without_background_limit(|| self.stop_on(self.db.flush_cf(family)))?;
+            if starling_ingestion::memtable_bytes(&self.db, family, &keys.start, &keys.end) > 0 {
+                self.hold_up_writes(|| self.stop_on(self.db.flush_cf(family)))?;
             }
         }
         Ok(())
