@@ -82,15 +82,6 @@ impl Write {
         }
     }
 
-    /// What it writes to this node's tables.
-    pub(crate) fn mutations(&self) -> &[Mutation] {
-        match self {
-            Write::Apply(mutation) => std::slice::from_ref(mutation),
-            Write::Group(group) => &group.mutations,
-            Write::Hint(_) | Write::Record(_) => &[],
-        }
-    }
-
     fn size_bytes(&self) -> usize {
         match self {
             Write::Apply(mutation) => size_bytes(mutation),

@@ -19,7 +19,7 @@ use crate::commit_delay::CommitDelay;
 use crate::committer::{Committer, CommitterLimits, Pending, Write};
 use crate::engine::Durability;
 use crate::shared::StoreError;
-use crate::store::{Committed, Store};
+use crate::store::{Committed, Store, WriteRef};
 
 /// Maximum number of keys that are folded after a batch, so that writes do not wait for long.
 const FOLDS_PER_TURN: usize = 16;
@@ -264,7 +264,8 @@ fn run<C: Completion>(store: &Store, number: usize, shard: &Shard<C>, mut period
         if std::mem::replace(&mut ended_deferrals, deferred.ended) != deferred.ended || is_closing {
             state.committer.resume_deferred();
         }
-        let must_wait = |write: &Write| !is_closing && write.mutations().iter().any(|one| deferred.cover(one));
+        let must_wait =
+            |write: &Write| !is_closing && WriteRef::from(write).mutations().iter().any(|one| deferred.cover(one));
         state.committer.take_batch_or_defer(&mut batch, must_wait);
         drop(state);
         let outcome = (!batch.is_empty()).then(|| {

@@ -1,7 +1,7 @@
 //! Defers the writes to ranges whose files are about to be ingested, so that all other writes go on.
 //!
 //! RocksDB stops all writes while it flushes a memtable that overlaps an ingested file. So an ingestion first defers the writes to its
-//! ranges, and flushes by itself. No data depends on this: if a write gets past it, RocksDB flushes again.
+//! ranges, and flushes by itself. A write that bypasses the committers is safe: RocksDB then flushes again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl Deferrals {
         Deferrals { ranges: Mutex::default(), turns: (0..shards).map(|_| Mutex::default()).collect() }
     }
 
-    /// Waits for the batches in flight, so no shard may be locked. No later batch of a committer has a write to these ranges.
+    /// Waits for the batches in flight, so the caller must hold no shard's lock. No later batch of a committer has a write to these ranges.
     pub fn begin(&self, ranges: Vec<TableRange>) -> Deferral<'_> {
         let ranges = Arc::<[TableRange]>::from(ranges);
         Arc::make_mut(&mut self.ranges.lock()).lists.push(ranges.clone());

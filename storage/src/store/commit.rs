@@ -50,6 +50,17 @@ pub enum WriteRef<'a> {
     Record(&'a Record),
 }
 
+impl<'a> WriteRef<'a> {
+    /// The mutations of this node's own tables.
+    pub(crate) fn mutations(self) -> &'a [Mutation] {
+        match self {
+            WriteRef::Apply(mutation) => std::slice::from_ref(mutation),
+            WriteRef::Group(group) => &group.mutations,
+            WriteRef::Hint(_) | WriteRef::Record(_) => &[],
+        }
+    }
+}
+
 impl<'a> From<&'a Mutation> for WriteRef<'a> {
     fn from(mutation: &'a Mutation) -> Self {
         WriteRef::Apply(mutation)
@@ -212,12 +223,8 @@ impl Store {
     /// Writes the index entries of a write ahead of its batch, which has no room for them.
     #[cold]
     fn write_entries(&self, write: WriteRef<'_>) -> Result<(), EngineError> {
-        let mutations = match write {
-            WriteRef::Apply(mutation) => std::slice::from_ref(mutation),
-            WriteRef::Group(group) => &group.mutations,
-            WriteRef::Hint(_) | WriteRef::Record(_) => &[],
-        };
-        let written = mutations.iter().try_for_each(|one| self.indexer.write_entries(one.table, &one.partition));
+        let written =
+            write.mutations().iter().try_for_each(|one| self.indexer.write_entries(one.table, &one.partition));
         // The batch of the rows will not be written.
         written.inspect_err(|_| self.range_transfers.received.forget_sums())
     }
