@@ -5,6 +5,7 @@ mod data_loss;
 mod interrupted_leave;
 mod jobs;
 mod joiners;
+mod networks;
 mod seeds;
 mod snapshots;
 pub mod spliced;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use starling_format::FormatVersion;
 use starling_message::{Destination, Lane};
@@ -19,6 +20,7 @@ use super::hello::{self, Greeting};
 use super::lane::LaneQueue;
 use super::node_certificate::NodeCertificate;
 use super::tls::{CERTIFICATE_NAME, newest_format};
+use super::traffic::{Counted, Traffic};
 use crate::{wakeups, writers};
 
 /// Time within which another node must complete its handshake and greeting.
@@ -82,6 +84,7 @@ pub struct Link {
     /// Number of lanes that the other node has not finished.
     reading: AtomicUsize,
     writing: AtomicUsize,
+    pub(super) counted: Mutex<Counted>,
 }
 
 impl Link {
@@ -98,6 +101,7 @@ impl Link {
             closed: AtomicBool::new(false),
             reading: AtomicUsize::new(LANES.len()),
             writing: AtomicUsize::new(LANES.len()),
+            counted: Mutex::default(),
         })
     }
 
@@ -109,6 +113,15 @@ impl Link {
     /// Round-trip time as measured by QUIC.
     pub fn round_trip(&self) -> Duration {
         self.connection.rtt()
+    }
+
+    pub(super) fn remote_address(&self) -> SocketAddr {
+        self.connection.remote_address()
+    }
+
+    pub(super) fn traffic(&self) -> Traffic {
+        let stats = self.connection.stats();
+        Traffic { sent_bytes: stats.udp_tx.bytes, received_bytes: stats.udp_rx.bytes }
     }
 
     /// Bytes that are queued or being sent.
@@ -180,6 +193,10 @@ impl LaneTask {
         let setting = if may_compress { *self.links.compression.lock() } else { InternodeCompression::None };
         let compresses = || match setting {
             InternodeCompression::All => Some(true),
+            InternodeCompression::Dc if self.links.compresses_between_racks.load(Ordering::Relaxed) => {
+                let (inbox, own) = (self.links.inbox()?, self.links.greeting.lock().host_id);
+                Some(inbox.location_of(own)? != inbox.location_of(self.link.host_id)?)
+            }
             InternodeCompression::Dc => self.links.inbox()?.is_in_other_datacenter(self.link.host_id),
             InternodeCompression::None => Some(false),
         };
@@ -212,13 +229,16 @@ type Streams = Vec<(Lane, quinn::SendStream, quinn::RecvStream)>;
 
 impl Links {
     pub(super) async fn dial(self: &Arc<Self>, to: Destination) -> Result<()> {
-        let address = match to {
-            Destination::Address(address) => address,
+        match to {
+            Destination::Address(address) => self.dial_at(to, address).await,
             Destination::Host(host) => {
-                let inbox = self.inbox().ok_or(NotNow::ShuttingDown)?;
-                inbox.internode_address(host).ok_or(NotNow::NoAddress(host))?
+                let public = self.inbox().ok_or(NotNow::ShuttingDown)?.internode_address(host);
+                self.dial_host(host, public.ok_or(NotNow::NoAddress(host))?).await
             }
-        };
+        }
+    }
+
+    pub(super) async fn dial_at(self: &Arc<Self>, to: Destination, address: SocketAddr) -> Result<()> {
         let connecting = tokio::time::timeout(GREETING_TIMEOUT, self.connect(address));
         let connection = connecting.await.context("no answer").flatten().with_context(|| address.to_string())?;
         refuse_on_error(&connection, self.check_certificate(&connection).await).with_context(|| address.to_string())?;

@@ -10,21 +10,26 @@ pub mod hello;
 pub mod lane;
 mod node_certificate;
 mod peers;
+#[doc(hidden)]
+pub mod private_addresses;
 mod reset;
 mod runtime;
 pub mod tls;
+#[doc(hidden)]
+pub mod traffic;
 pub mod wakeups;
 pub mod writers;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use starling_format::FormatVersion;
-use starling_message::{Destination, MESSAGE_KINDS, Stamped};
+use starling_message::{Destination, Location, MESSAGE_KINDS, Stamped};
 use starling_ring::HostId;
 use starling_settings::{InternodeCompression, ServerEncryptionOptions};
 use starling_sharded_lock::ShardedLock;
@@ -34,7 +39,9 @@ use uuid::Uuid;
 use connection::{Link, NotNow};
 use hello::Greeting;
 use peers::{Peers, Route};
+use private_addresses::AddressPair;
 use tls::Credentials;
+use traffic::Traffic;
 
 pub use starling_message::Inbox;
 
@@ -97,6 +104,9 @@ pub struct Links {
     dialling: Mutex<Dialling>,
     greeting: Mutex<Greeting>,
     compression: Mutex<InternodeCompression>,
+    compresses_between_racks: AtomicBool,
+    private_addresses: Mutex<BTreeMap<HostId, AddressPair>>,
+    traffic: Mutex<BTreeMap<Location, Traffic>>,
     runtime: Handle,
     inbox: OnceLock<Weak<dyn Inbox>>,
     delivery_tasks: OnceLock<delivery::DeliveryTasks>,
@@ -127,6 +137,9 @@ impl Links {
             dialling: Mutex::new(dialling),
             greeting: Mutex::new(greeting),
             compression: Mutex::default(),
+            compresses_between_racks: AtomicBool::new(false),
+            private_addresses: Mutex::default(),
+            traffic: Mutex::default(),
             runtime: Handle::current(),
             inbox: OnceLock::new(),
             delivery_tasks: OnceLock::new(),
@@ -152,6 +165,12 @@ impl Links {
     /// Sets which of the connections that are made from now on are compressed.
     pub fn set_compression(&self, compression: InternodeCompression) {
         *self.compression.lock() = compression;
+    }
+
+    /// Makes [`InternodeCompression::Dc`] also compress the messages to other racks.
+    #[doc(hidden)]
+    pub fn set_compression_between_racks(&self, is_on: bool) {
+        self.compresses_between_racks.store(is_on, Ordering::Relaxed);
     }
 
     /// When the node's own certificate expires, in seconds since 1970.
@@ -292,6 +311,7 @@ impl Links {
     }
 
     fn forget(&self, link: &Arc<Link>) {
+        self.count_traffic(link);
         self.peers.write().remove(link);
     }
 

@@ -19,4 +19,17 @@ pub trait Inbox: Send + Sync {
     fn is_in_other_datacenter(&self, _host: HostId) -> Option<bool> {
         None
     }
+    /// Where a node is, which may be this node. `None` while that is not known.
+    #[doc(hidden)]
+    fn location_of(&self, _host: HostId) -> Option<Location> {
+        None
+    }
+}
+
+/// A rack of a datacenter.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Location {
+    pub datacenter: String,
+    pub rack: String,
 }

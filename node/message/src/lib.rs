@@ -23,6 +23,8 @@ pub use admin::AdminMessage;
 pub use after_snapshot::{AfterSnapshot, CUTS_SINCE};
 pub use inbox::Inbox;
 #[doc(hidden)]
+pub use inbox::Location;
+#[doc(hidden)]
 pub use later::LaterMessage;
 use starling_cluster::LogPosition;
 use starling_cluster::message::ClusterTraffic;

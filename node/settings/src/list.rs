@@ -373,6 +373,13 @@ settings! {
 
     /// How many tables have metrics of their own. The busiest tables are chosen.
     metrics_tables_max: u32 = 500, scope Node;
+
+    /// Whether the nodes of one datacenter use [private addresses](procedures/add-a-datacenter.md#private-addresses): their
+    /// `listen_address` instead of their `broadcast_address`.
+    prefer_local: bool = false;
+
+    /// Whether `internode_compression: dc` also compresses the data for other racks.
+    internode_compression_between_racks: bool = false;
 }
 
 settings! {

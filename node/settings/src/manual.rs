@@ -25,7 +25,7 @@ const SECTIONS: [(&str, &str); 9] = [
     ),
     (
         "Addresses and ports",
-        "listen broadcast storage_port internode_compression rpc native_transport_port native_transport_quic admin_port admin_address admin_on",
+        "listen broadcast prefer_local storage_port internode_compression rpc native_transport_port native_transport_quic admin_port admin_address admin_on",
     ),
     (
         "Logins and encryption",

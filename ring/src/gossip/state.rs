@@ -37,6 +37,9 @@ impl StateKey {
     pub const TROUBLES: StateKey = StateKey(11);
     /// The secret key for paging states: the time of its creation in 8 bytes, big-endian, and then 32 random bytes.
     pub const PAGING_KEY: StateKey = StateKey(12);
+    /// With `prefer_local`, the member's public address and its address within its datacenter.
+    #[doc(hidden)]
+    pub const PRIVATE_ADDRESS: StateKey = StateKey(13);
 }
 
 /// A published value.

@@ -168,4 +168,10 @@ impl Inbox for Node {
         let datacenter = cluster.topology().datacenter_of(cluster.topology().index_of(host)?)?;
         Some(datacenter != cluster.local_datacenter_index())
     }
+
+    fn location_of(&self, host: HostId) -> Option<starling_message::Location> {
+        let cluster = self.cluster_state()?;
+        let node = cluster.metadata.node(host)?;
+        Some(starling_message::Location { datacenter: node.datacenter.clone(), rack: node.rack.clone() })
+    }
 }

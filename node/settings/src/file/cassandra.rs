@@ -236,7 +236,7 @@ impl SettingsFile<'_> {
         self.values.insert(key.to_owned(), seeds.into());
     }
 
-    /// Takes datacenter and rack from the file that GossipingPropertyFileSnitch reads.
+    /// Takes datacenter, rack and `prefer_local` from the file that GossipingPropertyFileSnitch reads.
     fn read_rack_properties(&mut self, text: &str) {
         let is_gossiping =
             |snitch: &Value| snitch.as_str().is_some_and(|class| class.ends_with("GossipingPropertyFileSnitch"));
@@ -252,6 +252,9 @@ impl SettingsFile<'_> {
             if let Some(value) = property(name) {
                 self.values.entry(key).or_insert(value.into());
             }
+        }
+        if property("prefer_local").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+            self.values.entry("prefer_local").or_insert(true.into());
         }
         if property("dc_suffix").is_some_and(|suffix| !suffix.is_empty()) {
             let warning = "dc_suffix in cassandra-rackdc.properties is ignored, as by Cassandra's GossipingPropertyFileSnitch: \

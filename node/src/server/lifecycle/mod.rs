@@ -8,6 +8,7 @@ pub mod drain;
 mod free_ports;
 pub mod fresh_start;
 pub mod lost_tail;
+mod private_addresses;
 pub mod running;
 pub mod seed_warnings;
 pub mod seeds;

@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use super::private_addresses;
 use crate::server::admin;
 use crate::server::admin::node_source::NodeSource;
 use crate::server::lifecycle::drain::{drain_replica, drain_when_leaving};
@@ -135,7 +136,10 @@ pub(in crate::server) async fn start(mut configuration: Configuration, purpose: 
     world.attach(&node);
     tell_cluster(&node, &links);
     let inbox: Arc<dyn Inbox> = node.clone();
+    links.set_compression_between_racks(node.running_settings().internode_compression_between_racks);
     links.start(Arc::downgrade(&inbox));
+    let private =
+        node.running_settings().prefer_local.then(|| private_addresses::start(node.clone(), world.clone(), &settings));
     let native = NativeServer::new(node.clone(), world.clone(), &settings)?;
     let admin_address = settings.socket_address(settings.admin_address(), settings.admin_port);
     let reports = Reports::new(node.clone(), world.clone(), native.clone());
@@ -144,7 +148,8 @@ pub(in crate::server) async fn start(mut configuration: Configuration, purpose: 
     admin::serve(admin_address, source, access).await?;
     let ready_line = ready_line(&node, &settings, admin_address, is_tls_port_chosen);
     let background = jobs::start(&reports)?;
-    let (tasks, superuser) = (Vec::new(), settings.authenticator().needs_login().then(|| settings.clone()));
+    let tasks = Vec::from_iter(private.map(|task| spawn_essential("private addresses", task)));
+    let superuser = settings.authenticator().needs_login().then(|| settings.clone());
     let (opened, had_left) = (Arc::default(), node.epoch_log.has_left());
     let mut running =
         Running { node, world, native, background, ready_line, tasks, superuser, opened, had_left, _ports };

@@ -67,6 +67,10 @@ pub async fn look_up(settings: &Settings, lookups: &mut Lookups) -> Vec<SocketAd
         found.sort_unstable();
         seeds.extend(found.into_iter().map(|address| SocketAddr::new(address.ip().to_canonical(), port)));
     }
+    // A list of private addresses also names this node.
+    let own = SocketAddr::new(settings.listen_address, port);
+    let is_own = |seed: &&mut SocketAddr| **seed == own && !own.ip().is_unspecified();
+    seeds.iter_mut().filter(is_own).for_each(|seed| seed.set_ip(settings.told_address()));
     seeds
 }
 

@@ -25,6 +25,7 @@ use starling_cluster::{
     RecoverError, schema_version,
 };
 use starling_message::{ClusterMessage, Destination, JoinAnswer, PeerMessage, SenderState};
+use starling_ring::gossip::StateKey;
 use starling_ring::{HostId, Token};
 use starling_storage::engine::EngineError;
 use starling_storage::model::TableRef;
@@ -182,6 +183,19 @@ impl EpochLog {
     /// Whether a node refuses writes because its disk is full, as gossip reports it.
     pub fn gossiped_disk_full(&self, host: HostId) -> bool {
         self.cluster.lock().gossiped_disk_full(host)
+    }
+
+    /// Publishes a value of at most 1,024 bytes, under a key that the epoch log does not use itself.
+    #[doc(hidden)]
+    pub fn publish_value(&self, key: StateKey, value: &[u8]) {
+        self.cluster.lock().publish_value(key, value);
+    }
+
+    /// A value that a node has published. The outer `None` means that gossip has not brought that node's state since this node's start.
+    #[doc(hidden)]
+    pub fn gossiped_value(&self, host: HostId, key: StateKey) -> Option<Option<Vec<u8>>> {
+        let cluster = self.cluster.lock();
+        cluster.gossiped_position(host).map(|_| cluster.gossiped_value(host, key).map(<[u8]>::to_vec))
     }
 
     /// Number of gossip rounds that this node has begun.

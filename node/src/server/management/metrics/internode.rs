@@ -30,6 +30,7 @@ pub(super) fn write(page: &mut Page<'_>, links: &Links) -> fmt::Result {
         by_kind(&figures.received_bytes),
     )?;
     write_counters(page, links)?;
+    write_traffic(page, links)?;
     let peers: Vec<(String, _)> = links.peers().into_iter().map(|(host, peer)| (host.to_string(), peer)).collect();
     let of = |host: &String| [("peer", host.clone())];
     let open = peers.iter().map(|(host, peer)| (of(host), peer.links as u64));
@@ -68,6 +69,19 @@ pub(super) fn write(page: &mut Page<'_>, links: &Links) -> fmt::Result {
         "Incoming handshakes in progress. At the limit, further handshakes are ignored.",
         Depth::new(links.handshakes(), LIMITS.handshakes),
     )
+}
+
+fn write_traffic(page: &mut Page<'_>, links: &Links) -> fmt::Result {
+    let traffic = links.traffic();
+    let samples = traffic.iter().flat_map(|(location, traffic)| {
+        [("sent", traffic.sent_bytes), ("received", traffic.received_bytes)].map(|(direction, bytes)| {
+            let (datacenter, rack) = (location.datacenter.clone(), location.rack.clone());
+            ([("direction", direction.to_owned()), ("peer_datacenter", datacenter), ("peer_rack", rack)], bytes)
+        })
+    });
+    let help =
+        "UDP payloads exchanged with the nodes of a rack, after compression. The direction is `sent` or `received`.";
+    page.counters("internode_traffic_bytes", help, samples)
 }
 
 fn write_counters(page: &mut Page<'_>, links: &Links) -> fmt::Result {

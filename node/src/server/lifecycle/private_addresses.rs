@@ -1,0 +1,81 @@
+//! With `prefer_local`, gossips this node's private address, and gives the links those of the other nodes in its datacenter.
+//!
+//! The addresses are stored, because gossip needs them after a restart if the public addresses cannot be reached.
+//!
+//! # Format
+//!
+//! The gossiped value is a record of the public and the private address. The metadata key `node/private_addresses` has a record of such
+//! pairs by host id.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use starling_assembly::Node;
+use starling_format::{FormatVersion, record};
+use starling_links::private_addresses::AddressPair;
+use starling_ring::HostId;
+use starling_ring::gossip::StateKey;
+use starling_settings::Settings;
+use starling_storage::store::Store;
+
+use crate::server::platform::world::World;
+
+const KEY: &[u8] = b"node/private_addresses";
+/// Time between two looks at the gossip. A joining node waits for it before it reaches its neighbours.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+type Pairs = BTreeMap<HostId, AddressPair>;
+
+/// Publishes this node's address, and returns the task that follows the others. Call it before the first gossip.
+pub(super) fn start(node: Arc<Node>, world: Arc<World>, settings: &Settings) -> impl Future<Output = ()> + use<> {
+    let own = AddressPair { public: settings.told_address(), private: settings.listen_address };
+    if own.private.is_unspecified() {
+        tracing::warn!(
+            "despite prefer_local, other nodes use this node's public address: set listen_address to its private one"
+        );
+    } else if let Ok(value) = record::encode(FormatVersion::OLDEST, &own)
+        && own.private != own.public
+    {
+        node.epoch_log.publish_value(StateKey::PRIVATE_ADDRESS, &value);
+    }
+    let mut known = load(&world.store);
+    world.links.set_private_addresses(known.clone());
+    async move {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let Some(pairs) = gossiped(&node, &known).filter(|pairs| *pairs != known) else { continue };
+            world.links.set_private_addresses(pairs.clone());
+            known = pairs.clone();
+            let store = world.store.clone();
+            _ = tokio::task::spawn_blocking(move || save(&store, &pairs)).await;
+        }
+    }
+}
+
+/// The addresses of the nodes in this datacenter. A node keeps its `known` address until gossip has heard of it.
+fn gossiped(node: &Node, known: &Pairs) -> Option<Pairs> {
+    let cluster = node.cluster_state()?;
+    let own = cluster.metadata.node(cluster.local)?;
+    let neighbours = cluster.metadata.admitted().filter(|other| other.datacenter == own.datacenter);
+    let pair_of = |host: HostId| match node.epoch_log.gossiped_value(host, StateKey::PRIVATE_ADDRESS) {
+        Some(value) => record::decode(&value?).ok(),
+        None => known.get(&host).copied(),
+    };
+    let hosts = neighbours.map(|other| other.host_id).filter(|host| *host != own.host_id);
+    Some(hosts.filter_map(|host| Some((host, pair_of(host)?))).collect())
+}
+
+fn load(store: &Store) -> Pairs {
+    let read = || Ok::<_, anyhow::Error>(store.meta().get(KEY)?.map(|stored| record::decode(&stored)).transpose()?);
+    let warn =
+        |error: &anyhow::Error| tracing::warn!("private addresses must be learned from the seeds again: {error}");
+    read().inspect_err(warn).ok().flatten().unwrap_or_default()
+}
+
+fn save(store: &Store, pairs: &Pairs) {
+    let write = || Ok::<_, anyhow::Error>(store.meta().put(KEY, &record::encode(FormatVersion::OLDEST, pairs)?)?);
+    if let Err(error) = write() {
+        tracing::warn!("after a restart, private addresses must be learned from the seeds again: {error}");
+    }
+}
