@@ -119,7 +119,7 @@ fn largest(directory: &Path, extension: &str) -> PathBuf {
 }
 
 /// Replaces `to` with a copy of `from` that shares no file with it.
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
     for file in files(from) {
         let target = to.join(file.strip_prefix(from).unwrap());

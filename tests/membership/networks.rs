@@ -4,8 +4,9 @@ use std::net::{Ipv4Addr, UdpSocket};
 
 use starling_ring::ConsistencyLevel::{All, LocalQuorum};
 
-use super::fill;
-use crate::harness::{Cluster, Exposition, wait_until};
+use super::{fill, get};
+use crate::backups::copy;
+use crate::harness::{Cluster, Exposition, Node, admin_ok, wait_until};
 use crate::log::client::Client;
 
 /// Adds a node whose public address is one that nobody listens on.
@@ -54,6 +55,35 @@ fn a_node_of_another_datacenter_is_called_at_its_public_address() {
     cluster.node(0).start();
     wait_until("the public address is called", || public.recv(&mut [0; 1]).is_ok());
     assert!(private.recv(&mut [0; 1]).is_err());
+}
+
+#[test]
+fn a_snapshot_is_neither_a_twin_nor_a_clone_because_of_private_addresses() {
+    let mut cluster = Cluster::new("networks-snapshots");
+    (0..2).for_each(|_| add_private(&mut cluster));
+    let all = [0, 1].map(|index| cluster.address(index));
+    fill(all[0], "k", 2, 5, 10);
+    let cluster_id = || get(all[1], "/v1/status")["cluster"]["id"].clone();
+    let (original, folder) = (cluster_id(), cluster.folder().to_owned());
+    admin_ok(all[0], &["snapshot", "--name", "nightly"]);
+    let snapshot_of = |node: &Node| node.data_dir.join("snapshots/nightly");
+    let mut twin = cluster.prepare(&[]);
+    copy(&snapshot_of(cluster.node(1)), &twin.data_dir);
+    assert!(twin.refused().contains("where a node is still running"));
+
+    // Cloud machines often get new public addresses when they start.
+    for index in 0..2 {
+        let (saved, public) = (folder.join(format!("saved-{index}")), cluster.address(30 + index));
+        let node = cluster.node(index);
+        node.kill();
+        copy(&snapshot_of(node), &saved);
+        std::fs::remove_dir_all(&node.data_dir).unwrap();
+        std::fs::rename(&saved, &node.data_dir).unwrap();
+        node.set_environment("STARLING_BROADCAST_ADDRESS", &public.to_string());
+    }
+    (0..2).for_each(|index| cluster.node(index).begin());
+    (0..2).for_each(|index| cluster.node(index).wait_until_ready());
+    assert_eq!(cluster_id(), original);
 }
 
 #[test]

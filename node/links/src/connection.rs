@@ -81,6 +81,8 @@ pub struct Link {
     /// One queue per lane.
     lanes: [LaneQueue; LANES.len()],
     closed: AtomicBool,
+    /// Whether it leads to the other node's private address.
+    is_preferred: AtomicBool,
     /// Number of lanes that the other node has not finished.
     reading: AtomicUsize,
     writing: AtomicUsize,
@@ -99,6 +101,7 @@ impl Link {
             connection,
             lanes: LANES.map(|_| LaneQueue::new(format)),
             closed: AtomicBool::new(false),
+            is_preferred: AtomicBool::new(false),
             reading: AtomicUsize::new(LANES.len()),
             writing: AtomicUsize::new(LANES.len()),
             counted: Mutex::default(),
@@ -117,6 +120,14 @@ impl Link {
 
     pub(super) fn remote_address(&self) -> SocketAddr {
         self.connection.remote_address()
+    }
+
+    pub(super) fn is_preferred(&self) -> bool {
+        self.is_preferred.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_preferred(&self, is_preferred: bool) {
+        self.is_preferred.store(is_preferred, Ordering::Relaxed);
     }
 
     pub(super) fn traffic(&self) -> Traffic {

@@ -39,7 +39,7 @@ use uuid::Uuid;
 use connection::{Link, NotNow};
 use hello::Greeting;
 use peers::{Peers, Route};
-use private_addresses::AddressPair;
+use private_addresses::PrivateAddresses;
 use tls::Credentials;
 use traffic::Traffic;
 
@@ -105,7 +105,7 @@ pub struct Links {
     greeting: Mutex<Greeting>,
     compression: Mutex<InternodeCompression>,
     compresses_between_racks: AtomicBool,
-    private_addresses: Mutex<BTreeMap<HostId, AddressPair>>,
+    private_addresses: Mutex<PrivateAddresses>,
     traffic: Mutex<BTreeMap<Location, Traffic>>,
     runtime: Handle,
     inbox: OnceLock<Weak<dyn Inbox>>,

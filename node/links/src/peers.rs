@@ -76,9 +76,14 @@ impl Peers {
         }
     }
 
-    /// The newest open connection to a node.
+    /// The newest open connection to a node, among the preferred ones if there are any.
     pub fn open_link(&self, to: Destination) -> Option<Arc<Link>> {
-        self.0.get(&to)?.links.iter().rev().find(|link| link.is_open()).cloned()
+        self.0.get(&to)?.links.iter().filter(|link| link.is_open()).max_by_key(|link| link.is_preferred()).cloned()
+    }
+
+    /// All open connections to a node.
+    pub fn open_links(&self, to: Destination) -> Vec<Arc<Link>> {
+        self.0.get(&to).iter().flat_map(|peer| &peer.links).filter(|link| link.is_open()).cloned().collect()
     }
 
     /// Whether to reconnect to a node after its connection was lost. Not if there is another connection, an attempt in

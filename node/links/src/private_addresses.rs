@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,11 @@ use starling_message::Destination;
 use starling_ring::HostId;
 
 use super::Links;
+
+/// The attempt at the public address begins this much later, so that a healthy private network gets no second connection.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// Time between two attempts at the private address of a node that is connected at its public address.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The two addresses of a node. They have the same port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,56 +27,80 @@ pub struct AddressPair {
     pub private: IpAddr,
 }
 
+/// The private addresses of other nodes.
+#[derive(Default)]
+pub(super) struct PrivateAddresses {
+    pairs: BTreeMap<HostId, AddressPair>,
+    /// The nodes that are connected only at their public addresses.
+    detours: BTreeMap<HostId, Detour>,
+}
+
+struct Detour {
+    next_attempt: Instant,
+    has_warned: bool,
+}
+
 impl Links {
-    /// Sets the private addresses of other nodes. A node that is connected only by another address gets a new connection, which takes
-    /// over the messages.
+    /// Sets the private addresses of other nodes, and moves each node's messages to a connection at that address. Call it several times
+    /// a second. A connection at the public address stays open as a fallback.
     #[doc(hidden)]
-    pub fn set_private_addresses(self: &Arc<Self>, pairs: BTreeMap<HostId, AddressPair>) {
-        let earlier = std::mem::replace(&mut *self.private_addresses.lock(), pairs.clone());
-        for (host, _) in pairs.into_iter().filter(|(host, pair)| earlier.get(host) != Some(pair)) {
-            let (to, links) = (Destination::Host(host), self.clone());
-            let connected = self.peers.read().open_link(to).map(|link| link.remote_address());
-            if let Some(private) = self.private_address(host).filter(|private| connected != Some(*private)) {
-                self.runtime.spawn(async move {
-                    if let Err(error) = links.dial_at(to, private).await {
-                        links.warn_of_private_address(host, &error, connected.is_some());
-                    }
-                });
+    pub fn follow_private_addresses(self: &Arc<Self>, pairs: &BTreeMap<HostId, AddressPair>) {
+        self.private_addresses.lock().pairs.clone_from(pairs);
+        let (mut detours, now) = (BTreeMap::new(), Instant::now());
+        for &host in pairs.keys() {
+            let Some(private) = self.private_address(host) else { continue };
+            let open = self.peers.read().open_links(Destination::Host(host));
+            open.iter().for_each(|link| link.set_preferred(link.remote_address() == private));
+            if !open.is_empty() && !open.iter().any(|link| link.is_preferred()) {
+                detours.insert(host, private);
+            }
+        }
+        let mut addresses = self.private_addresses.lock();
+        addresses.detours.retain(|host, _| detours.contains_key(host));
+        for (host, private) in detours {
+            let detour = addresses.detours.entry(host).or_insert(Detour { next_attempt: now, has_warned: false });
+            if now >= detour.next_attempt {
+                detour.next_attempt = now + RETRY_INTERVAL;
+                self.runtime.spawn(self.clone().end_detour(host, private));
             }
         }
     }
 
+    async fn end_detour(self: Arc<Self>, host: HostId, private: SocketAddr) {
+        let Err(error) = self.dial_at(Destination::Host(host), private).await else { return };
+        let mut addresses = self.private_addresses.lock();
+        if addresses.detours.get_mut(&host).is_some_and(|detour| !std::mem::replace(&mut detour.has_warned, true)) {
+            tracing::warn!(
+                "node {host} is not reached at its private address, so its traffic uses the public one: {error:#}. If it is up, check \
+                 its listen_address, its certificate and the firewall"
+            );
+        }
+    }
+
     fn private_address(&self, host: HostId) -> Option<SocketAddr> {
-        let (pair, public) = (*self.private_addresses.lock().get(&host)?, self.inbox()?.internode_address(host)?);
+        let pair = *self.private_addresses.lock().pairs.get(&host)?;
+        let public = self.inbox()?.internode_address(host)?;
         (pair.public == public.ip()).then(|| SocketAddr::new(pair.private, public.port()))
     }
 
-    /// Tries a node's private address first. A wrong private address must not cut the node off.
+    /// Tries both addresses of a node at once, because either may not answer at all.
     pub(super) async fn dial_host(self: &Arc<Self>, host: HostId, public: SocketAddr) -> Result<()> {
         let to = Destination::Host(host);
         let Some(private) = self.private_address(host) else { return self.dial_at(to, public).await };
-        let Err(error) = self.dial_at(to, private).await else { return Ok(()) };
-        // The node may have connected by itself meanwhile, after a restart.
-        if self.peers.read().is_linked(to) {
-            return Ok(());
-        }
-        if self.dial_at(to, public).await.is_err() {
-            return Err(error);
-        }
-        // The node may also have started between the two attempts.
-        if let Err(error) = self.dial_at(to, private).await {
-            self.warn_of_private_address(host, &error, true);
-        }
-        Ok(())
-    }
-
-    /// A node that answers at no address is left to failure detection.
-    fn warn_of_private_address(&self, host: HostId, error: &anyhow::Error, is_connected: bool) {
-        if is_connected {
-            tracing::warn!(
-                "node {host} is not reached at its private address, so its traffic uses the public one: {error:#}. Check its \
-                 listen_address and its certificate, or turn prefer_local off"
-            );
+        let mut at_private = pin!(self.dial_at(to, private));
+        let mut at_public = pin!(async {
+            tokio::time::sleep(HEAD_START).await;
+            self.dial_at(to, public).await
+        });
+        tokio::select! {
+            outcome = &mut at_private => match outcome {
+                Ok(()) => Ok(()),
+                Err(error) => at_public.await.map_err(|_| error),
+            },
+            outcome = &mut at_public => match outcome {
+                Ok(()) => Ok(()),
+                Err(_) => at_private.await,
+            },
         }
     }
 }

@@ -374,8 +374,9 @@ settings! {
     /// How many tables have metrics of their own. The busiest tables are chosen.
     metrics_tables_max: u32 = 500, scope Node;
 
-    /// Whether the nodes of one datacenter use [private addresses](procedures/add-a-datacenter.md#private-addresses): their
-    /// `listen_address` instead of their `broadcast_address`.
+    /// Whether the nodes of one datacenter use their private `listen_address` instead of their public `broadcast_address`. Name local
+    /// seeds by their private addresses, and remote seeds by their public ones. Certificates need both addresses, or
+    /// `server_encryption_options.node_names`. Commands name nodes by their public addresses.
     prefer_local: bool = false;
 
     /// Whether `internode_compression: dc` also compresses the data for other racks.

@@ -8,6 +8,7 @@ mod compression;
 mod crashing;
 mod endpoint;
 mod exchange;
+mod private_addresses;
 mod reach;
 mod reconnect;
 mod refusal;

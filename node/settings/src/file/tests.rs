@@ -76,7 +76,8 @@ fn a_key_with_another_effect_than_in_cassandra_causes_a_warning() {
 #[test]
 fn prefer_local_is_taken_from_the_rack_properties() {
     let prefers_local = |properties: &str| {
-        let surroundings = Surroundings { rack_properties: Some(format!("dc=a\nrack=b\n{properties}")), ..Surroundings::NONE };
+        let surroundings =
+            Surroundings { rack_properties: Some(format!("dc=a\nrack=b\n{properties}")), ..Surroundings::NONE };
         let text = "endpoint_snitch: GossipingPropertyFileSnitch";
         let (loaded, _) = crate::loading::read(text, &surroundings, std::iter::empty(), &Flags::new(), false).unwrap();
         crate::RunningSettings::new(&loaded).prefer_local

@@ -13,6 +13,7 @@ use starling_settings::Settings;
 use starling_storage::engine::Durability;
 use starling_storage::store::Store;
 
+use super::private_addresses::{self, Pairs};
 use crate::server::machine::audit_log::AuditLog;
 use crate::server::machine::identity::{self, Stored};
 use crate::server::platform::archive::FROM_CHECKPOINT_FILE;
@@ -48,12 +49,13 @@ pub(super) async fn decide(
             // The operator has probably forgotten the name, and the cluster's state machine refuses that.
             return Ok(());
         }
+        let private = private_addresses::load(store);
         let is_clone = metadata.cluster_name != settings.cluster_name
-            || has_moved_away(&metadata, stored.host_id, names.as_deref(), settings, seeds);
+            || has_moved_away((&metadata, &private), stored.host_id, names.as_deref(), settings, seeds);
         let has_name = stored.log.metadata.as_ref().is_some_and(|now| now.cluster_name == settings.cluster_name);
         let present = read(store, journal::PREFIX)?;
         if !is_clone {
-            refuse_twin(&metadata, settings, links, stored).await?;
+            refuse_twin((&metadata, &private), settings, links, stored).await?;
         }
         if is_clone && is_reversible && has_name {
             // The clone may have the promises of this node.
@@ -106,7 +108,7 @@ fn read(store: &Store, prefix: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
 /// Whether a node has a new address, and no seed is a node of the original. `names` are the host names that the original had as
 /// seeds, if it has recorded them. Such a name may have another address now, as in Kubernetes.
 fn has_moved_away(
-    original: &Metadata,
+    (original, private): (&Metadata, &Pairs),
     host: HostId,
     names: Option<&[u8]>,
     settings: &Settings,
@@ -121,27 +123,45 @@ fn has_moved_away(
                 || seeds.iter().any(|seed| seed.ip().is_unspecified())
         }
     };
-    let members = BTreeSet::from_iter(original.admitted().map(address_of));
-    let own = SocketAddr::new(settings.told_address(), settings.storage_port);
-    original.node(host).map(address_of) != Some(own)
+    let members = BTreeSet::from_iter(original.admitted().flat_map(|node| addresses_of(node, private)));
+    let own = own_addresses(settings);
+    !original.node(host).into_iter().flat_map(|node| addresses_of(node, private)).any(|address| own.contains(&address))
         && !may_have_known_name
         && !seeds.iter().any(|seed| members.contains(seed))
 }
 
-fn address_of(node: &Member) -> SocketAddr {
-    SocketAddr::new(node.listen_address, node.storage_port)
+/// A node's public address, and its private address if it had one.
+fn addresses_of(node: &Member, private: &Pairs) -> impl Iterator<Item = SocketAddr> + use<> {
+    let (public, port) = (node.listen_address, node.storage_port);
+    let private = private.get(&node.host_id).filter(|pair| pair.public == public).map(|pair| pair.private);
+    [public].into_iter().chain(private).map(move |address| SocketAddr::new(address, port))
+}
+
+fn own_addresses(settings: &Settings) -> Vec<SocketAddr> {
+    let addresses = [settings.told_address(), settings.listen_address].into_iter();
+    addresses
+        .filter(|address| !address.is_unspecified())
+        .map(|address| SocketAddr::new(address, settings.storage_port))
+        .collect()
 }
 
 /// A second node with a running node's identity would take that node's place in the original cluster.
-async fn refuse_twin(original: &Metadata, settings: &Settings, links: &Links, stored: &Stored) -> Result<()> {
-    let recorded = original.node(stored.host_id).map(address_of);
-    let own = SocketAddr::new(settings.told_address(), settings.storage_port);
-    match recorded.filter(|address| *address != own) {
-        Some(address) if links.has_twin_at(address).await => bail!(
-            "this data directory is a snapshot of the node at {}, where a node is still running.\nFor a clone, give all its nodes another \
-             cluster_name and their own seeds. For a rollback, stop all nodes of the cluster first",
-            address.ip()
-        ),
-        _ => Ok(()),
+async fn refuse_twin(
+    (original, private): (&Metadata, &Pairs),
+    settings: &Settings,
+    links: &Links,
+    stored: &Stored,
+) -> Result<()> {
+    let own = own_addresses(settings);
+    let recorded = original.node(stored.host_id).map(|node| Vec::from_iter(addresses_of(node, private)));
+    for address in recorded.into_iter().flatten().filter(|address| !own.contains(address)) {
+        if links.has_twin_at(address).await {
+            bail!(
+                "this data directory is a snapshot of the node at {}, where a node is still running.\nFor a clone, give all its nodes another \
+                 cluster_name and their own seeds. For a rollback, stop all nodes of the cluster first",
+                address.ip()
+            );
+        }
     }
+    Ok(())
 }

@@ -1,13 +1,14 @@
 //! With `prefer_local`, gossips this node's private address, and gives the links those of the other nodes in its datacenter.
 //!
-//! The addresses are stored, because gossip needs them after a restart if the public addresses cannot be reached.
+//! The addresses are stored, because gossip needs them after a restart if the public addresses cannot be reached. This node's
+//! own addresses are stored too, for a [start on a checkpoint](super::cloning).
 //!
 //! # Format
 //!
 //! The gossiped value is a record of the public and the private address. The metadata key `node/private_addresses` has a record of such
 //! pairs by host id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ const KEY: &[u8] = b"node/private_addresses";
 /// Time between two looks at the gossip. A joining node waits for it before it reaches its neighbours.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-type Pairs = BTreeMap<HostId, AddressPair>;
+pub(super) type Pairs = BTreeMap<HostId, AddressPair>;
 
 /// Publishes this node's address, and returns the task that follows the others. Call it before the first gossip.
 pub(super) fn start(node: Arc<Node>, world: Arc<World>, settings: &Settings) -> impl Future<Output = ()> + use<> {
@@ -40,15 +41,17 @@ pub(super) fn start(node: Arc<Node>, world: Arc<World>, settings: &Settings) -> 
         node.epoch_log.publish_value(StateKey::PRIVATE_ADDRESS, &value);
     }
     let mut known = load(&world.store);
-    world.links.set_private_addresses(known.clone());
+    world.links.follow_private_addresses(&known);
     async move {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let Some(pairs) = gossiped(&node, &known).filter(|pairs| *pairs != known) else { continue };
-            world.links.set_private_addresses(pairs.clone());
-            known = pairs.clone();
-            let store = world.store.clone();
-            _ = tokio::task::spawn_blocking(move || save(&store, &pairs)).await;
+            let Some(pairs) = gossiped(&node, &known) else { continue };
+            world.links.follow_private_addresses(&pairs);
+            if pairs != known {
+                known.clone_from(&pairs);
+                let store = world.store.clone();
+                _ = tokio::task::spawn_blocking(move || save(&store, &pairs)).await;
+            }
         }
     }
 }
@@ -62,11 +65,17 @@ fn gossiped(node: &Node, known: &Pairs) -> Option<Pairs> {
         Some(value) => record::decode(&value?).ok(),
         None => known.get(&host).copied(),
     };
-    let hosts = neighbours.map(|other| other.host_id).filter(|host| *host != own.host_id);
-    Some(hosts.filter_map(|host| Some((host, pair_of(host)?))).collect())
+    let mut pairs = Pairs::from_iter(neighbours.filter_map(|other| Some((other.host_id, pair_of(other.host_id)?))));
+    // Clouds give the private address of a dead machine to a new one.
+    let is_down = |host: &HostId| {
+        *host != cluster.local && cluster.topology().index_of(*host).is_some_and(|index| !cluster.is_alive(index))
+    };
+    let in_use = BTreeSet::from_iter(pairs.iter().filter(|(host, _)| !is_down(host)).map(|(_, pair)| pair.private));
+    pairs.retain(|host, pair| !is_down(host) || !in_use.contains(&pair.private));
+    Some(pairs)
 }
 
-fn load(store: &Store) -> Pairs {
+pub(super) fn load(store: &Store) -> Pairs {
     let read = || Ok::<_, anyhow::Error>(store.meta().get(KEY)?.map(|stored| record::decode(&stored)).transpose()?);
     let warn =
         |error: &anyhow::Error| tracing::warn!("private addresses must be learned from the seeds again: {error}");

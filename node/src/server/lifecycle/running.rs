@@ -137,9 +137,9 @@ pub(in crate::server) async fn start(mut configuration: Configuration, purpose: 
     tell_cluster(&node, &links);
     let inbox: Arc<dyn Inbox> = node.clone();
     links.set_compression_between_racks(node.running_settings().internode_compression_between_racks);
-    links.start(Arc::downgrade(&inbox));
     let private =
         node.running_settings().prefer_local.then(|| private_addresses::start(node.clone(), world.clone(), &settings));
+    links.start(Arc::downgrade(&inbox));
     let native = NativeServer::new(node.clone(), world.clone(), &settings)?;
     let admin_address = settings.socket_address(settings.admin_address(), settings.admin_port);
     let reports = Reports::new(node.clone(), world.clone(), native.clone());
