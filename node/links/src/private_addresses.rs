@@ -1,4 +1,4 @@
-//! Connects to the nodes of the own datacenter at their private addresses.
+//! Connects to the nodes of this datacenter at their private addresses.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -31,10 +31,10 @@ pub struct AddressPair {
 #[derive(Default)]
 pub(super) struct PrivateAddresses {
     pairs: BTreeMap<HostId, AddressPair>,
-    /// The nodes that are connected only at their public addresses.
     detours: BTreeMap<HostId, Detour>,
 }
 
+/// The state of a node that has a private address, but is connected only at its public address.
 struct Detour {
     next_attempt: Instant,
     has_warned: bool,

@@ -10,9 +10,9 @@ use super::connection::Link;
 /// Sizes of UDP payloads, in bytes. They include QUIC's headers, acknowledgements and repeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// What this node has sent.
+    /// The bytes that this node has sent.
     pub sent_bytes: u64,
-    /// What this node has received.
+    /// The bytes that this node has received.
     pub received_bytes: u64,
 }
 

@@ -28,7 +28,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) type Pairs = BTreeMap<HostId, AddressPair>;
 
-/// Publishes this node's address, and returns the task that follows the others. Call it before the first gossip.
+/// Publishes this node's address, and returns the task that tracks the other nodes' addresses. It must run before the links start.
 pub(super) fn start(node: Arc<Node>, world: Arc<World>, settings: &Settings) -> impl Future<Output = ()> + use<> {
     let own = AddressPair { public: settings.told_address(), private: settings.listen_address };
     if own.private.is_unspecified() {
