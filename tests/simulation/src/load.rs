@@ -24,7 +24,9 @@ impl World {
     pub(crate) fn client_step(&mut self, client: usize) {
         if self.phase == Phase::Healing && self.has_healed() {
             self.begin_convergence();
-            let missing = hints::missing(&self.machines, &self.by_host, &self.moved_ranges);
+            let keeps_hints = self.shape.mix.as_ref().is_none_or(|mix| !mix.shortens_grace);
+            let missing =
+                keeps_hints.then(|| hints::missing(&self.machines, &self.by_host, &self.moved_ranges)).flatten();
             missing.into_iter().for_each(|missing| self.violation(missing));
         }
         // A read at ONE may be answered by a new replica that has no data yet.

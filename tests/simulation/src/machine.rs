@@ -204,6 +204,9 @@ impl Machine {
     pub fn make_large(&mut self, rack: String, format: FormatVersion) {
         (self.rack, self.num_tokens) = (Some(rack), Settings::default().num_tokens);
         (self.old_format, self.old_lives) = (format, u32::MAX);
+        // A compaction copies the whole disk. With many tables, frequent compactions would take most of a run's time.
+        self.engine_settings = MemorySettings { flush_one_in: 4_000, compact_one_in: 4_000, ..self.engine_settings };
+        self.engine = Arc::new(MemoryEngine::new(self.engine_settings));
     }
 
     /// Replaces the disk by an empty one; the host id is lost with it. `replaces`: the next node is to take the place of the

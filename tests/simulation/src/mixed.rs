@@ -53,6 +53,8 @@ pub struct Mix {
     pub snapshots: u64,
     /// The incident that replaces the random faults.
     pub(crate) plan: Option<Plan>,
+    /// Whether `gc_grace_seconds` is short at times, so that hints may expire. The workload then checks its own writes.
+    pub(crate) shortens_grace: bool,
 }
 
 impl Mix {
@@ -69,6 +71,7 @@ impl Mix {
             first_lead_s: if random.one_in(5) { random.pick(&[60, 3_600, 365 * 86_400]) } else { 0 },
             snapshots: random.pick(&[0, 1, 3, 6]),
             plan: None,
+            shortens_grace: false,
         }
     }
 

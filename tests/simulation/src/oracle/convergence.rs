@@ -43,6 +43,10 @@ fn difference(machines: &[Machine], ignores_expired: bool) -> Option<String> {
         let ranges = view.placement(&table.keyspace)?.scan_ranges();
         ranges.into_iter().find_map(|(start, end, replicas)| {
             let replicas = replicas.iter().filter_map(|index| machine_of(*index)).filter(|n| !machines[*n].is_wiped);
+            // While a member was absent, the other ranges were purged ahead of their table.
+            let lives = machines.iter().filter_map(|machine| machine.life.as_ref());
+            let horizons_s = lives.filter_map(|life| life.store.purger().range_horizon_s(table.table, Some(end)));
+            let settled = Settled { written_before_s: horizons_s.fold(purge_horizon_s, i64::max), ..settled };
             let held = |number: usize| {
                 held(&machines[number], table.table, &Interval::of_tokens(start, end), (settled, stub_before_s))
             };

@@ -1,7 +1,8 @@
-//! Two promises of repair and of moving ranges. Later sessions and third replicas hide many faults from the check of convergence.
+//! Three promises of repair and of moving ranges. Later sessions and third replicas hide many faults from the check of convergence.
 //!
 //! - If a node reports that it was in sync with a peer at some time, then each of them has what the other had stored by that time.
 //! - An acknowledged write is on the replicas of its token in the end, however the ranges have moved.
+//! - A deleted row stays deleted, whichever members were away, and however `gc_grace_seconds` has changed.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use starling_storage::model::TableRef;
 
 use super::RepairTrouble;
+use super::statements::Promise;
 use crate::oracle::hints::Disk;
 use crate::oracle::whole_partition;
 use crate::world::{Phase, World};
@@ -19,15 +21,15 @@ pub(super) struct Oracle {
     stored_at_us: BTreeMap<usize, Vec<u64>>,
     /// For a table and two machines: how many of the first machine's writes were found on the second machine.
     checked: BTreeMap<(TableRef, usize, usize), usize>,
-    /// The table and the key of each acknowledged write.
-    pub acknowledged: Vec<(u32, u32)>,
+    /// The promises of all acknowledged statements.
+    pub promises: Vec<Promise>,
     pub has_checked_rows: bool,
 }
 
 impl Oracle {
     pub fn new(trouble: RepairTrouble) -> Self {
-        let (stored_at_us, checked, acknowledged) = Default::default();
-        Oracle { trouble, stored_at_us, checked, acknowledged, has_checked_rows: false }
+        let (stored_at_us, checked, promises) = Default::default();
+        Oracle { trouble, stored_at_us, checked, promises, has_checked_rows: false }
     }
 
     pub fn note_writes(&mut self, world: &World, node: usize) {
@@ -39,12 +41,10 @@ impl Oracle {
         if self.trouble.destroys_rows() || world.machines.iter().any(|machine| machine.was_damaged) {
             return;
         }
-        // A replica deletes the ranges that it gives away.
-        let false_report = if world.shape.changes_members || self.trouble == RepairTrouble::Aborts {
-            None
-        } else {
-            self.false_report(world)
-        };
+        // A replica deletes the ranges that it gives away, and purges deleted rows.
+        let drops_writes =
+            world.shape.changes_members || self.trouble == RepairTrouble::Aborts || self.trouble.deletes_rows();
+        let false_report = if drops_writes { None } else { self.false_report(world) };
         let lost_row = if is_final && !world.shape.loses_single_copies() { self.lost_row(world) } else { None };
         false_report.into_iter().chain(lost_row).for_each(|problem| world.violation(problem));
     }
@@ -78,15 +78,20 @@ impl Oracle {
         let view = (0..world.machines.len())
             .filter_map(|node| world.view_of(node))
             .max_by_key(|view| view.metadata.position)?;
-        self.acknowledged.iter().find_map(|(number, key)| {
+        self.promises.iter().find_map(|promise| {
+            let (number, key, is_stored) = match *promise {
+                Promise::Stored { table, key } => (table, key, true),
+                Promise::Deleted { key } => (0, key, false),
+                Promise::FirstWrite { .. } | Promise::Nothing => return None,
+            };
             let table = view.metadata.schema.table("sim", &format!("missed_{number}"))?.table;
             let key_bytes = Bytes::copy_from_slice(&key.to_be_bytes());
             let replica = *view.placement("sim")?.replicas(starling_ring::Token::from_key(&key_bytes)).first()?;
             let node = *world.by_host.get(&view.topology().member(replica)?.host_id)?;
             let held = world.machines[node].read(&whole_partition(table, true, key_bytes))?.ok()?;
-            held.partitions
-                .is_empty()
-                .then(|| format!("node {node} lacks the acknowledged row {key} of missed_{number}"))
+            let has_row = held.partitions.iter().any(|held| held.deletion.is_none() && !held.rows.is_empty());
+            let problem = if is_stored { "lacks the acknowledged row" } else { "lacks the deletion of the row" };
+            (has_row != is_stored).then(|| format!("node {node} {problem} {key} of missed_{number}"))
         })
     }
 }

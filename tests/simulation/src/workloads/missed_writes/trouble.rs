@@ -5,11 +5,14 @@ use starling_format::FormatVersion;
 use starling_planted::Limit;
 use starling_ring::Token;
 use starling_storage::engine::{Batch, Direction, Durability, Engine, EngineError, Space};
+use starling_storage::key;
+use starling_storage::model::Mutation;
 
+use crate::machine::Machine;
 use crate::random::Random;
 use crate::shape::Shape;
 use crate::transactions::{Envelope, Step, Treatment};
-use crate::world::{Event, World};
+use crate::world::{Event, Phase, World};
 
 /// The seed decides which of these troubles its run with `--missed-writes` has, besides the usual faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -36,6 +39,16 @@ pub enum RepairTrouble {
     Aborts,
     /// A member is replaced, and its sources differ.
     LostDisk,
+    /// Each row is written twice, so two replicas can each miss another of its writes.
+    Overwrites,
+    /// A write arrives long after the deletion that shadows it, which only some replicas have purged.
+    LateWrites,
+    /// The same, because the deletion's timestamp is in the future.
+    FutureDeletions,
+    /// Rows vanish from a disk without a trace. The operator has the tables verified after the faults.
+    VanishedRows,
+    /// Members with hints are away for long, while rows are deleted and `gc_grace_seconds` changes.
+    Absences,
 }
 
 impl RepairTrouble {
@@ -47,7 +60,15 @@ impl RepairTrouble {
 
     /// Whether a replica loses rows that it has stored durably.
     pub(super) fn destroys_rows(self) -> bool {
-        matches!(self, Self::LostRanges | Self::LostRangesAndPauses | Self::OldDisks | Self::LostDisk)
+        matches!(
+            self,
+            Self::LostRanges | Self::LostRangesAndPauses | Self::OldDisks | Self::LostDisk | Self::VanishedRows
+        )
+    }
+
+    /// Whether clients delete rows, and replicas purge the tombstones.
+    pub(super) fn deletes_rows(self) -> bool {
+        matches!(self, Self::LateWrites | Self::FutureDeletions | Self::Absences)
     }
 }
 
@@ -60,13 +81,15 @@ pub(super) struct Troublemaker {
     old_disk: Option<(usize, Batch)>,
     /// Gossip waits until this time, so that no node learns of a restart.
     silent_until_us: u64,
+    needs_verification: bool,
 }
 
 impl Troublemaker {
     pub fn drawn(kind: RepairTrouble, random: &mut Random, shape: &mut Shape) -> Self {
         use RepairTrouble::*;
         // A third replica would hide most faults.
-        (shape.has_hints, shape.replicas) = (false, if kind == LostDisk || random.one_in(4) { 3 } else { 2 });
+        (shape.has_hints, shape.replicas) =
+            (kind == Absences, if kind == LostDisk || random.one_in(4) { 3 } else { 2 });
         shape.changes_members = kind == Moves;
         (shape.may_lose_disk, shape.replaces_lost) = (kind == LostDisk, kind == LostDisk);
         shape.is_periodic = kind == RestartsInSessions;
@@ -80,19 +103,33 @@ impl Troublemaker {
             let has_small_pages = matches!(kind, LostRangesAndPauses | LostDisk) || random.one_in(2);
             mix.limits.values.extend(has_small_pages.then_some((Limit::RepairDigests, 2)));
             // These runs are twice as long, and purges make the windows.
-            mix.purges |= matches!(kind, FullJournalsOfTimeSeries | LostRangesAndPauses);
-            // Clocks that are far ahead would let the readings expire.
-            mix.clock_error_s *= i64::from(kind != FullJournalsOfTimeSeries);
+            mix.purges |= matches!(kind, FullJournalsOfTimeSeries | LostRangesAndPauses) || kind.deletes_rows();
+            mix.shortens_grace = kind == Absences;
+            // Clocks that are far ahead would let the readings expire, and would end a short grace period at once.
+            mix.clock_error_s *= i64::from(!matches!(kind, FullJournalsOfTimeSeries | Absences));
+        }
+        if kind.deletes_rows() {
+            // The purge waits for repair.
+            shape.compare_interval_ms = 6_000;
         }
         let stall_us = random.pick(&[0, 2_000_000, 5_000_000, 10_000_000]);
-        Troublemaker { kind, stall_us, old_disk: None, silent_until_us: 0 }
+        Troublemaker { kind, stall_us, old_disk: None, silent_until_us: 0, needs_verification: kind == VanishedRows }
     }
 
     /// Call this after each write.
     pub fn strike(&mut self, world: &mut World) {
         let (node, is_due) = (world.random.below(world.machines.len() as u64) as usize, world.random.one_in(100));
         match self.kind {
+            // The replicas purge at different times. The periodic purge reports errors.
+            RepairTrouble::LateWrites | RepairTrouble::FutureDeletions if world.random.one_in(20) => {
+                _ = world.machines[node].purge();
+            }
             _ if !is_due => {}
+            RepairTrouble::VanishedRows => lose_latest_row(&mut world.machines[node]),
+            RepairTrouble::Absences if world.machines.iter().all(Machine::is_ready) => {
+                let away_us = world.random.between(10_000_000, 30_000_000);
+                world.power_cycle(&[node], away_us);
+            }
             RepairTrouble::LostRanges | RepairTrouble::LostRangesAndPauses => lose_ranges(world, node),
             RepairTrouble::OldDisks => match self.old_disk.take() {
                 None => self.old_disk = way_back(&*world.machines[node].engine).ok().map(|batch| (node, batch)),
@@ -109,6 +146,14 @@ impl Troublemaker {
                 world.after(0, Event::Rebalance { weights });
             }
             _ => {}
+        }
+    }
+
+    /// Asks all nodes to verify their tables, once they have recovered. Call this for each message.
+    pub fn verify_after_faults(&mut self, world: &World) {
+        if world.phase == Phase::Convergence && std::mem::take(&mut self.needs_verification) {
+            let lives = world.machines.iter().filter_map(|machine| machine.life.as_ref());
+            lives.for_each(|life| _ = life.node.anti_entropy.verify_now(|_| true));
         }
     }
 
@@ -146,6 +191,16 @@ fn lose_ranges(world: &mut World, node: usize) {
     let ranges = view.user_tables().map(|table| (table.table, Token(start), Token(start + i64::MAX)));
     // A disk that fails stays as it is.
     _ = life.store.reclaimer().clear_ranges(&Vec::from_iter(ranges));
+}
+
+/// Deletes the latest written row from a disk, without the knowledge of its store.
+fn lose_latest_row(machine: &mut Machine) {
+    let Some(Mutation { table, partition, .. }) = machine.applied.last() else { return };
+    let mut batch = Batch::new();
+    for (clustering, _) in &partition.rows {
+        batch.delete(Space::Rows, key::row_key(*table, partition.token, &partition.key, clustering));
+    }
+    machine.was_damaged |= machine.engine.write(batch, Durability::Sync).is_ok();
 }
 
 /// The batch that brings back the present rows, trees and journals of a disk.

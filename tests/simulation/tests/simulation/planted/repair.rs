@@ -4,7 +4,7 @@ use starling_planted::Flaw;
 use starling_simulation::{RepairTrouble, RunOptions, World};
 
 /// 600 of these seeds have the trouble that a bug needs.
-const SEEDS: u64 = 6_600;
+const SEEDS: u64 = 9_600;
 
 fn violations(flaw: Option<Flaw>, seed: u64) -> Vec<String> {
     Flaw::plant(flaw);
@@ -47,4 +47,10 @@ found! {
     rebalance_moves_nothing: RebalanceMovesNothing in Aborts,
     abort_moves_nothing: AbortMovesNothing in Aborts,
     census_trusts_one_source: CensusTrustsOneSource in LostDisk,
+    journal_hashes_only_keys: JournalHashesOnlyKeys in Overwrites,
+    journal_trusts_old_writes: JournalTrustsOldWrites in LateWrites,
+    purge_without_comparison: PurgeWithoutComparison in FutureDeletions,
+    scrub_without_comparison: ScrubWithoutComparison in VanishedRows,
+    absence_covers_own_ranges: AbsenceCoversOwnRanges in Absences,
+    hint_outlives_purge: HintOutlivesPurge in Absences,
 }

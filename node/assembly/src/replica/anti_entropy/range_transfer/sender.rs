@@ -29,6 +29,8 @@ use crate::shared::reply::storage_failure;
 const PARTS_SINCE: u8 = 8;
 /// At a low byte rate, blocks are small enough for this many per second. So no request waits long for its turn.
 const BLOCKS_PER_S_MIN: u64 = 4;
+/// Number of postponed requests that every step may walk.
+const WALKED_REQUESTS_MAX: usize = 64;
 
 /// Streams ranges from this node to new replicas.
 #[derive(Default)]
@@ -42,6 +44,8 @@ pub(crate) struct RangeSender {
     /// For each table and new replica: the number of the last request that this node was not ready for, and the peers that it
     /// must be in sync with first.
     postponed: BTreeMap<(TableRef, HostId), (u64, Vec<HostId>)>,
+    /// Monotonic time at which many postponed requests are walked again, in microseconds.
+    walk_at_us: u64,
     /// Requests the repair sessions that those requests wait for.
     triggers: RepairTriggers,
     /// The entry of the epoch log at the last step.
@@ -183,7 +187,12 @@ impl RangeSender {
 
     /// Tells new replicas that the repair that their requests have waited for is done, so that they ask again at once.
     fn announce_readiness(&mut self, tick: &Tick) {
-        let Tick { cluster, context, shared, .. } = *tick;
+        let Tick { cluster, context, shared, began_us, .. } = *tick;
+        // Each table can have a postponed request, so a walk for each response would take quadratic time.
+        if self.postponed.len() > WALKED_REQUESTS_MAX && began_us < self.walk_at_us {
+            return;
+        }
+        self.walk_at_us = began_us + POLL_INTERVAL.as_micros() as u64;
         self.postponed.retain(|(table, host), (number, peers)| {
             let is_ready = peers.iter().all(|peer| shared.repairs.is_in_sync(cluster, *table, *peer));
             if is_ready {
