@@ -11,11 +11,10 @@ use crate::log::client::Client;
 
 const ROWS: usize = 1_500;
 
-/// Three nodes with 15 MB in one replica.
+/// Three nodes with 15 MB in one replica. The rows are not flushed, and plans have to count them too.
 fn loaded_cluster(name: &str) -> Cluster {
     let cluster = Cluster::of(name, 3);
     fill(cluster.address(0), "k", 1, ROWS, 10_000);
-    (0..3).for_each(|index| _ = admin_ok(cluster.address(index), &["flush"]));
     cluster
 }
 
@@ -53,6 +52,9 @@ fn a_new_weight_moves_what_the_plan_has_shown() {
     assert_eq!(count_rows(first, "k"), ROWS);
     let outdated = http(second, "POST", &format!("/v1/rebalance?plan={}", planned["plan"].as_str().unwrap()), "");
     assert!(outdated.unwrap().1.contains("the ring has changed"));
+
+    assert!(admin_refused(first, &["operation", "rebalance-1"]).contains("does not know this operation"));
+    assert!(admin_ok(first, &["operation", "rebalance-9999"]).contains("id may be wrong"));
 }
 
 #[test]
@@ -65,7 +67,15 @@ fn an_aborted_rebalance_brings_back_the_tokens_and_the_weights() {
     admin_ok(all[0], &["set-weight", &all[2].to_string(), "64", "--yes", "--no-wait"]);
     assert!(admin_refused(all[1], &["rebalance", "--yes"]).contains("--abort"));
     assert_eq!(all.map(tokens), before, "drivers route by the former tokens while data moves");
+    assert!(admin_ok(all[0], &["status"]).contains("moves ranges. Tokens"));
+    cluster.node(2).kill();
+    let is_stalled = || get(all[0], "/v1/health").to_string().contains("The rebalance cannot continue");
+    wait_until("the health report names the rebalance", is_stalled);
+    cluster.node(2).start();
+    wait_until("the rebalance continues", || !is_stalled());
     admin_ok(all[1], &["rebalance", "--abort"]);
+    let planned = admin(all[1], &["rebalance", "--dry-run"]);
+    assert!(!String::from_utf8_lossy(&planned.stderr).contains("--abort"), "{planned:?}");
     throttle("64MiB");
     wait_until("no range moves", || admin_ok(all[0], &["transfers"]).contains(" 0 ranges are changing"));
     assert_eq!((all.map(tokens), of_node(&get(all[0], "/v1/status"), all[2], "weight")), (before, 16.0));
@@ -109,4 +119,26 @@ fn the_health_report_advises_a_rebalance_by_the_stored_bytes() {
     let planned = plan(all[1], &["rebalance"]);
     assert!(all.iter().all(|node| of_node(&planned, *node, "percent_of_share_before") < 112.0), "{planned}");
     wait_until("no rebalance is advised", || !is_advised());
+}
+
+#[test]
+fn one_rebalance_makes_room_for_a_large_partition() {
+    let cluster = loaded_cluster("rebalance-partition");
+    let all = [0, 1, 2].map(|index| cluster.address(index));
+    let mut client = Client::connect(all[0]);
+    client.query("CREATE TABLE k.large (k int, c int, v text, PRIMARY KEY (k, c))", One).unwrap();
+    for row in 0..ROWS / 5 {
+        let value = &client.texts(&format!("SELECT v FROM k.t WHERE k = {row}"))[0][0];
+        for (part, text) in value.as_bytes().chunks(1_000).map(String::from_utf8_lossy).enumerate() {
+            let insert = format!("INSERT INTO k.large (k, c, v) VALUES (1, {}, '{text}')", 10 * row + part);
+            client.query(&insert, One).unwrap();
+        }
+    }
+    let fullest = |plan: &Value, field| all.iter().map(|node| of_node(plan, *node, field)).fold(0.0, f64::max);
+    let planned = plan(all[1], &["rebalance"]);
+    assert!(fullest(&planned, "percent_of_share_before") > 115.0, "{planned}");
+    admin_ok(all[1], &["rebalance", "--yes"]);
+    all.iter().for_each(|node| _ = [admin_ok(*node, &["cleanup"]), admin_ok(*node, &["compact"])]);
+    let planned = plan(all[1], &["rebalance"]);
+    assert!(fullest(&planned, "percent_of_share_before") < 110.0, "{planned}");
 }

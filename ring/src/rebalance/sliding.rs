@@ -1,7 +1,8 @@
 //! Balances a ring by sliding tokens between their neighbours.
 //!
 //! The order of the tokens stays, so each range keeps its replicas. A slide only hands a slice of one range to the next range. That changes the
-//! loads of the few members that are replicas of only one of the two ranges, and the best length of the slice has a closed form.
+//! loads of the few members that are replicas of only one of the two ranges, and the best length of the slice has a closed form
+//! if the bytes are evenly spread.
 
 use super::loads::Goal;
 use crate::{Member, Placement, Token, Topology};
@@ -96,34 +97,65 @@ impl<'a> Slider<'a> {
 
     /// The best slide of a token into one of its two ranges. `sign` is 1 for the range after the token, and -1 for the range before it.
     fn slide_into(&self, place: usize, (start, end): (Token, Token), sign: f64) -> Slide {
-        let (mut slope, mut curvature) = (0.0, 0.0);
-        for of_member in self.differences[place].chunk_by(|a, b| a.member == b.member) {
-            let member = of_member[0].member;
-            // The change of the member's load if the token slid over the whole range.
-            let change: f64 =
-                of_member.iter().map(|one| sign * one.side * self.goal.datasets[one.dataset].load(start, end)).sum();
-            slope += change * (self.goal.ratio(&self.loads, member) - 1.0);
-            curvature += change * change / self.goal.shares[member];
-        }
+        let (slope, curvature) = self.effect(place, (start, end), sign);
         let length = start.distance_to(end);
         let room = length.saturating_sub(u64::MAX / self.ring.len() as u64 / SHORTEST_DIVISOR).min(u64::MAX / 4);
         if slope >= 0.0 || room == 0 {
             return Slide::default();
         }
         let fraction = (-slope / curvature).min(room as f64 / length as f64);
-        Slide {
+        let expected = Slide {
             gain: -fraction * (2.0 * slope + curvature * fraction),
             distance: (sign * fraction * length as f64) as i64,
+        };
+        if self.measured(place, expected.distance).gain >= expected.gain / 2.0 {
+            return expected;
         }
+        // The range's bytes are far from evenly spread, as with a large partition. Find the distance at which the loads overshoot.
+        let (mut short, mut long) = (0, sign as i64 * room as i64);
+        while (long - short).abs() > 1 {
+            let middle = short.midpoint(long);
+            let (slope, curvature) = self.effect(place, self.slice(place, middle), sign);
+            *(if slope + curvature < 0.0 { &mut short } else { &mut long }) = middle;
+        }
+        let [short, long] = [short, long].map(|distance| self.measured(place, distance));
+        if long.gain > short.gain { long } else { short }
+    }
+
+    /// The slope and the curvature of the unevenness while a token slides over these tokens.
+    fn effect(&self, place: usize, (start, end): (Token, Token), sign: f64) -> (f64, f64) {
+        let (mut slope, mut curvature) = (0.0, 0.0);
+        for of_member in self.differences[place].chunk_by(|a, b| a.member == b.member) {
+            let member = of_member[0].member;
+            let change: f64 =
+                of_member.iter().map(|one| sign * one.side * self.goal.datasets[one.dataset].load(start, end)).sum();
+            slope += change * (self.goal.ratio(&self.loads, member) - 1.0);
+            curvature += change * change / self.goal.shares[member];
+        }
+        (slope, curvature)
+    }
+
+    /// A slide with the gain that the bytes of its slice give.
+    fn measured(&self, place: usize, distance: i64) -> Slide {
+        if distance == 0 {
+            return Slide::default();
+        }
+        let (slope, curvature) = self.effect(place, self.slice(place, distance), distance.signum() as f64);
+        Slide { gain: -(2.0 * slope + curvature), distance }
+    }
+
+    /// The tokens over which a token slides. The distance is not 0.
+    fn slice(&self, place: usize, distance: i64) -> (Token, Token) {
+        let from = self.ring[place].0;
+        let to = Token(from.0.wrapping_add(distance));
+        if distance > 0 { (from, to) } else { (to, from) }
     }
 
     fn carry_out(&mut self, place: usize, distance: i64) {
-        let from = self.ring[place].0;
-        let to = Token(from.0.wrapping_add(distance));
-        let ((start, end), sign) = if distance > 0 { ((from, to), 1.0) } else { ((to, from), -1.0) };
+        let (start, end) = self.slice(place, distance);
         for Difference { member, dataset, side } in self.differences[place].iter().filter(|_| distance != 0) {
-            self.loads[*member] += sign * side * self.goal.datasets[*dataset].load(start, end);
+            self.loads[*member] += distance.signum() as f64 * side * self.goal.datasets[*dataset].load(start, end);
         }
-        self.ring[place].0 = to;
+        self.ring[place].0 = if distance > 0 { end } else { start };
     }
 }

@@ -203,6 +203,25 @@ fn the_stored_bytes_count_and_not_the_tokens() {
 }
 
 #[test]
+fn one_rebalance_makes_room_for_a_large_partition() {
+    for (seed, nodes, fraction) in (0..24).map(|seed| (seed, [4, 6, 12][seed % 3], [0.3, 0.5][seed % 2])) {
+        let (mut ring, strategy) = (Ring { draws: (seed as u64) << 32, ..Ring::default() }, replicas(&[("dc1", 3)]));
+        (0..nodes).for_each(|_| ring.add_random("dc1", 0, 16));
+        let (token, size) = (Token(ring.draw(usize::MAX) as i64), fraction * TERABYTE * 3.0 / f64::from(nodes));
+        let bytes = |start, end| even(start, end) + if start < token && token <= end { size } else { 0.0 };
+        let bounds = [Token::MIN, Token(token.0 - 1), token, Token::MAX];
+        let pieces = Vec::from_iter(bounds.array_windows().map(|&[start, end]| (start, end, bytes(start, end) as u64)));
+        let datasets = [Dataset::measured(strategy.clone(), &[pieces])];
+        let planned = plan(&ring.members, &ring.weights, &datasets).expect("distinct tokens");
+        ring.members = planned.into_iter().map(|one| one.member).collect();
+        let fullest = ring.fullest(&ring.stored(&strategy, bytes), |_| String::new());
+        assert!(fullest <= 1.05, "{fullest} in seed {seed}");
+        let again = plan(&ring.members, &ring.weights, &datasets).expect("distinct tokens");
+        assert!(moved_bytes(&again) < size / 2.0, "the partition moves again in seed {seed}");
+    }
+}
+
+#[test]
 fn a_node_that_is_behind_with_compactions_causes_no_movement() {
     let (mut ring, strategy) = (Ring::default(), replicas(&[("dc1", 3)]));
     (0..8).for_each(|_| ring.join(0, 16));

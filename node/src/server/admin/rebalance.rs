@@ -62,7 +62,11 @@ async fn abort(State(reports): State<Arc<Reports>>, headers: HeaderMap) -> Respo
     unless_from_web_page(&headers, || Box::pin(aborting)).await
 }
 
-async fn sizes(State(reports): State<Arc<Reports>>) -> Response {
-    let measure = move || Ok(json!(own_sizes(&*member_cluster_state(&reports)?, &reports.world.store)));
+async fn sizes(State(reports): State<Arc<Reports>>, RawQuery(query): RawQuery) -> Response {
+    let may_flush = text(query.as_deref(), "flush").is_some_and(|flush| flush == "true");
+    let measure = move || {
+        let sizes = own_sizes(&*member_cluster_state(&reports)?, &reports.world.store, may_flush);
+        sizes.map(|sizes| json!(sizes)).map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error))
+    };
     answer(tokio::task::spawn_blocking(measure).await)
 }

@@ -1,5 +1,6 @@
 //! Plans rebalances for the operator, and looks now and then whether one would help. `starling_ring::rebalance` has the planner.
 
+mod shapes;
 pub(in crate::server) mod sizes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -73,7 +74,7 @@ impl Rebalancer {
         world: &Arc<World>,
         new_weights: &BTreeMap<HostId, u32>,
     ) -> Result<Value, Refused> {
-        let (cluster, members) = self.plan_members(node, world, new_weights).await?;
+        let (cluster, members) = self.plan_members(node, world, new_weights, true).await?;
         let planned_for = cluster.metadata.assignments();
         let wanted = Assignments::from_iter(members.iter().map(|MemberPlan { member, .. }| {
             let weight = *new_weights.get(&member.host_id).unwrap_or(&planned_for[&member.host_id].weight);
@@ -99,6 +100,7 @@ impl Rebalancer {
         let id = format!("{:016x}", clock::random());
         let described = json!({
             "plan": (wanted != planned_for).then_some(&id),
+            "changes_tokens": wanted.iter().any(|(host, wanted)| wanted.tokens != planned_for[host].tokens),
             "moved_bytes": moved_bytes(&members),
             "nodes": nodes.collect::<Value>(),
         });
@@ -115,6 +117,7 @@ impl Rebalancer {
         node: &Arc<Node>,
         world: &Arc<World>,
         new_weights: &BTreeMap<HostId, u32>,
+        may_flush: bool,
     ) -> Result<(Arc<ClusterState>, Vec<MemberPlan>), Refused> {
         let _turn = self.turn.lock().await;
         let cluster = node.cluster_state().ok_or_else(|| conflict("this node belongs to no cluster yet"))?;
@@ -129,7 +132,7 @@ impl Rebalancer {
             let error = format!("{host} is no member of this cluster: `starling admin status` lists the members");
             return Err(Refused::new(StatusCode::NOT_FOUND, error));
         }
-        let datasets = sizes::gather(node, world, &cluster).await?;
+        let datasets = sizes::gather(node, world, &cluster, may_flush).await?;
         let weights = metadata.members.iter().map(|member| (member.host_id, metadata.weight_of(member)));
         let weights = weights.chain(new_weights.clone()).map(|(host, weight)| (host, weight as usize)).collect();
         let planned =
@@ -137,8 +140,10 @@ impl Rebalancer {
         let members =
             planned.map_err(|error| error.to_string()).and_then(|planned| planned.map_err(|error| error.to_string()));
         let members = members.map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error))?;
-        if new_weights.is_empty() {
-            *self.advice.lock() = advice(&cluster, &members);
+        // Advice that leaves out the memtables may be wrong.
+        let advice = advice(&cluster, &members);
+        if new_weights.is_empty() && (may_flush || advice.is_none()) {
+            *self.advice.lock() = advice;
         }
         Ok((cluster, members))
     }
@@ -165,6 +170,15 @@ impl Rebalancer {
         self.advice.lock().clone().filter(|advice| advice.ranges_changed_at == cluster.ranges_changed_at())
     }
 
+    /// Renews the advice. The nodes flush their memtables only if their files suggest a rebalance.
+    async fn check(&self, node: &Arc<Node>, world: &Arc<World>) -> Result<(), Refused> {
+        let (cluster, members) = self.plan_members(node, world, &BTreeMap::new(), false).await?;
+        if advice(&cluster, &members).is_some() {
+            self.plan_members(node, world, &BTreeMap::new(), true).await?;
+        }
+        Ok(())
+    }
+
     /// Keeps the advice up to date, on the first member and on each member that has advice. Never returns.
     pub(in crate::server) async fn watch(&self, node: &Arc<Node>, world: &Arc<World>) {
         let mut checked = None::<(LogPosition, Instant)>;
@@ -176,8 +190,7 @@ impl Rebalancer {
             let is_due = checked.is_none_or(|(ring, due)| ring != cluster.ranges_changed_at() || due <= Instant::now());
             let are_all_up = (0..cluster.topology().members().len()).all(|index| cluster.is_alive(index as u16));
             if is_asked && is_due && are_all_up && cluster.metadata.rebalance_obstacle().is_none() {
-                let is_planned = self.plan_members(node, world, &BTreeMap::new()).await.is_ok();
-                let pause = if is_planned { CHECK_INTERVAL } else { RETRY_INTERVAL };
+                let pause = if self.check(node, world).await.is_ok() { CHECK_INTERVAL } else { RETRY_INTERVAL };
                 checked = Some((cluster.ranges_changed_at(), Instant::now() + pause));
             }
         }

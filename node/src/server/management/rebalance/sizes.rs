@@ -13,25 +13,38 @@ use starling_storage::store::Store;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use super::shapes::{self, Shape};
 use crate::server::platform::refused::Refused;
 use crate::server::platform::relay;
 use crate::server::platform::world::World;
 
 /// The route by which a node answers with its [`NodeSizes`].
 pub(in crate::server) const SIZES_PATH: &str = "/internal/rebalance/sizes";
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(45);
 /// Each range of the ring is measured in so many pieces, so that a slice of it can be sized too.
 const PIECES: u64 = 4;
 /// A node makes about so many estimates, for its largest tables. The other tables count as evenly spread.
 const ESTIMATES_MAX: usize = 50_000;
+/// A plan may misplace or overlook this fraction of a node's bytes.
+const NEGLIGIBLE_FRACTION: f64 = 0.01;
+/// The estimates of files are not much finer than this.
+const HEAVY_BYTES_MIN: f64 = (128 << 10) as f64;
 
 /// One node's sizes.
 #[derive(Serialize, Deserialize)]
 pub(in crate::server) struct NodeSizes {
     /// The last change of any range's replicas that the node knows.
     ranges_changed_at: String,
-    /// The pieces for each replication.
-    datasets: Vec<(ReplicationStrategy, Vec<Piece>)>,
+    datasets: Vec<DatasetSizes>,
+}
+
+/// One node's sizes of the keyspaces with one replication.
+#[derive(Serialize, Deserialize)]
+struct DatasetSizes {
+    replication: ReplicationStrategy,
+    pieces: Vec<Piece>,
+    /// The shapes of the heavy pieces, each with the first bound of its piece.
+    shapes: Vec<(Token, Shape)>,
 }
 
 fn width(start: Token, end: Token) -> f64 {
@@ -51,21 +64,32 @@ fn own_pieces(cluster: &ClusterState, keyspace: &str) -> Vec<Piece> {
     own.flat_map(divide).filter(|(start, end, _)| start < end).collect()
 }
 
-/// This node's sizes. It may wait for the disk.
-pub(in crate::server) fn own_sizes(cluster: &ClusterState, store: &Store) -> NodeSizes {
-    let (reclaimer, mut datasets) = (store.reclaimer(), Vec::<(ReplicationStrategy, Vec<Piece>)>::new());
+/// This node's sizes. It may wait for the disk. Only files count, so `may_flush` makes the sizes of small nodes more exact.
+pub(in crate::server) fn own_sizes(
+    cluster: &ClusterState,
+    store: &Store,
+    may_flush: bool,
+) -> Result<NodeSizes, String> {
+    let size = store.size();
+    if may_flush && size.unflushed_bytes as f64 > NEGLIGIBLE_FRACTION * size.live_bytes as f64 {
+        store.flush().map_err(|error| format!("its memtables cannot be flushed: {error}"))?;
+    }
+    let (reclaimer, mut datasets) = (store.reclaimer(), Vec::<DatasetSizes>::new());
     let mut tables =
         Vec::from_iter(cluster.stored_tables().map(|table| (reclaimer.table_file_bytes(table.table), table)));
     tables.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+    let node_bytes: u64 = tables.iter().map(|(bytes, _)| bytes).sum();
+    let heavy_bytes = (NEGLIGIBLE_FRACTION * node_bytes as f64).max(HEAVY_BYTES_MIN);
     let mut estimates = 0;
     for (table_bytes, table) in tables {
         let Some(keyspace) = cluster.metadata.schema.keyspaces.get(&table.keyspace) else { continue };
-        let known = datasets.iter().position(|(replication, _)| *replication == keyspace.replication);
+        let known = datasets.iter().position(|dataset| dataset.replication == keyspace.replication);
         let at = known.unwrap_or_else(|| {
-            datasets.push((keyspace.replication.clone(), own_pieces(cluster, &keyspace.name)));
+            let (replication, pieces) = (keyspace.replication.clone(), own_pieces(cluster, &keyspace.name));
+            datasets.push(DatasetSizes { replication, pieces, shapes: Vec::new() });
             datasets.len() - 1
         });
-        let pieces = &mut datasets[at].1;
+        let DatasetSizes { pieces, shapes, .. } = &mut datasets[at];
         let row_bytes = |start, end| reclaimer.range_file_bytes(table.table, start, end) as f64;
         let measured =
             if table_bytes > 0 && estimates < ESTIMATES_MAX { row_bytes(Token::MIN, Token::MAX) } else { 0.0 };
@@ -77,10 +101,15 @@ pub(in crate::server) fn own_sizes(cluster: &ClusterState, store: &Store) -> Nod
             (&width, pieces.iter().map(|(start, end, _)| width(*start, *end)).sum())
         };
         for (start, end, bytes) in pieces {
-            *bytes += (table_bytes as f64 * share(*start, *end) / whole) as u64;
+            let added = table_bytes as f64 * share(*start, *end) / whole;
+            // The last of these shapes is that of the table with most of the piece's bytes.
+            if added > heavy_bytes.max(*bytes as f64) {
+                shapes.push((*start, shapes::measure(*start, *end, heavy_bytes / added, share)));
+            }
+            *bytes += added as u64;
         }
     }
-    NodeSizes { ranges_changed_at: cluster.ranges_changed_at().to_string(), datasets }
+    Ok(NodeSizes { ranges_changed_at: cluster.ranges_changed_at().to_string(), datasets })
 }
 
 /// Asks all members for their sizes.
@@ -88,6 +117,7 @@ pub(super) async fn gather(
     node: &Arc<Node>,
     world: &Arc<World>,
     cluster: &Arc<ClusterState>,
+    may_flush: bool,
 ) -> Result<Vec<Dataset>, Refused> {
     let (mut asking, places) = (JoinSet::new(), Arc::new(Semaphore::new(relay::CALLS_MAX / 4)));
     for member in &cluster.metadata.members {
@@ -95,34 +125,48 @@ pub(super) async fn gather(
         let (host, address) = (member.host_id, member.listen_address);
         asking.spawn(async move {
             let _place = places.acquire().await;
-            let sizes = ask(&node, world, cluster, host).await.map_err(|error| {
+            let sizes = ask(&node, world, cluster, host, may_flush).await.map_err(|error| {
                 let error = format!("the size of the data on {address} is not known: {error}; nothing was changed");
                 Refused::new(StatusCode::SERVICE_UNAVAILABLE, error)
             });
             (host, sizes)
         });
     }
-    let mut by_replication = Vec::<(ReplicationStrategy, Vec<Vec<Piece>>)>::new();
+    let mut by_replication = Vec::<Vec<DatasetSizes>>::new();
     for sizes in BTreeMap::from_iter(asking.join_all().await).into_values() {
-        for (replication, pieces) in sizes?.datasets {
-            match by_replication.iter_mut().find(|(known, _)| *known == replication) {
-                Some((_, nodes)) => nodes.push(pieces),
-                None => by_replication.push((replication, vec![pieces])),
+        for dataset in sizes?.datasets {
+            match by_replication.iter_mut().find(|nodes| nodes[0].replication == dataset.replication) {
+                Some(nodes) => nodes.push(dataset),
+                None => by_replication.push(vec![dataset]),
             }
         }
     }
-    Ok(by_replication.into_iter().map(|(replication, nodes)| Dataset::measured(replication, &nodes)).collect())
+    Ok(by_replication.iter().map(|nodes| combine(nodes)).collect())
 }
 
-async fn ask(node: &Node, world: Arc<World>, cluster: Arc<ClusterState>, host: HostId) -> Result<NodeSizes, String> {
+/// The replicas of a piece have to divide it alike, so the shape that one of them has measured counts for all.
+fn combine(nodes: &[DatasetSizes]) -> Dataset {
+    let shapes = BTreeMap::from_iter(nodes.iter().flat_map(|node| node.shapes.iter().cloned()));
+    let pieces = Vec::from_iter(nodes.iter().map(|node| shapes::divide(&node.pieces, &shapes)));
+    Dataset::measured(nodes[0].replication.clone(), &pieces)
+}
+
+async fn ask(
+    node: &Node,
+    world: Arc<World>,
+    cluster: Arc<ClusterState>,
+    host: HostId,
+    may_flush: bool,
+) -> Result<NodeSizes, String> {
     if host == cluster.local {
-        let measuring = tokio::task::spawn_blocking(move || own_sizes(&cluster, &world.store));
-        return measuring.await.map_err(|error| error.to_string());
+        let measuring = tokio::task::spawn_blocking(move || own_sizes(&cluster, &world.store, may_flush));
+        return measuring.await.map_err(|error| error.to_string())?;
     }
     if !cluster.topology().index_of(host).is_some_and(|index| cluster.is_alive(index)) {
         return Err("it is down. Start it, or remove it".into());
     }
-    let reply = world.relay.call(node, host, &Method::GET, SIZES_PATH, TIMEOUT).await.and_then(|reply| reply.json());
+    let path = format!("{SIZES_PATH}?flush={may_flush}");
+    let reply = world.relay.call(node, host, &Method::GET, &path, TIMEOUT).await.and_then(|reply| reply.json());
     let sizes: NodeSizes =
         serde_json::from_value(reply.map_err(|refusal| refusal.error)?).map_err(|error| error.to_string())?;
     let is_current = sizes.ranges_changed_at == cluster.ranges_changed_at().to_string();
