@@ -156,6 +156,11 @@ impl Endpoint {
             (200, None) if !path.starts_with("/v1/") && body.starts_with("ok") => return Ok(Value::Null),
             (200, _) => anyhow!("the server at {address} is not a Starling node: its response makes no sense"),
             (_, Some(json)) if json["error"].is_string() => anyhow!(with_remedy(*status, super::plain(&json["error"]))),
+            (404, None) if body.trim().is_empty() => {
+                anyhow!(
+                    "the node does not know this command (status 404). If it runs an older release, upgrade all nodes first"
+                )
+            }
             _ => anyhow!("{address} answered with status {status}: {}", body.trim()),
         };
         Err(if UNANSWERED.contains(status) { Failure::Unanswered(error) } else { Failure::Final(error) })

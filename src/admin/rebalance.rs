@@ -93,6 +93,9 @@ fn run(node: &Endpoint, weights: &str, options: &PlanOptions) -> Result<()> {
 fn print(plan: &Value) {
     print_table(&COLUMNS, plan["nodes"].as_array().map_or(&[][..], Vec::as_slice));
     match plan["plan"].is_string() {
+        true if plan["changes_tokens"] == false => {
+            say!("\nThis plan moves nothing. With as many racks as replicas, weights count only within a rack.");
+        }
         true => say!("\nThis plan moves about {}.", size(&plan["moved_bytes"])),
         false => say!("\nThe ring is as even as it can be made. Nothing has to move."),
     }

@@ -59,6 +59,11 @@ pub fn print(status: &Value) {
         let address = node["address"].as_str().unwrap_or_default();
         say!("{address} is absent until it has caught up. Only its own ranges keep their tombstones for it.");
     }
+    if let Some(id) = status["rebalance"]["operation"].as_str() {
+        let state =
+            if status["rebalance"]["aborted"] == true { "was aborted, and moves ranges back" } else { "moves ranges" };
+        say!("Operation {id} {state}. Tokens and shares are shown as they will be afterwards.");
+    }
     if status["level"] == false {
         say!("This node may have lost the end of its log: it answers no reads until it has caught up with its peers.");
     }

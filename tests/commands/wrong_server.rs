@@ -1,4 +1,4 @@
-//! Responses with status 200 that are not a node's complete answer.
+//! Responses that are not a node's complete answer.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -13,6 +13,7 @@ fn a_cut_or_foreign_response_is_not_a_success() {
     let responses = [
         ("HTTP/1.0 200 OK\r\ncontent-length: 40\r\n\r\n{\"name\":", "cut short"),
         ("HTTP/1.0 200 OK\r\n\r\n<html>It works!</html>", "not a Starling node"),
+        ("HTTP/1.0 404 Not Found\r\ncontent-length: 0\r\n\r\n", "older release"),
         ("", "not known"),
     ];
     for (response, complaint) in responses {

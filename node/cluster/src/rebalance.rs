@@ -76,11 +76,14 @@ impl Metadata {
     #[doc(hidden)]
     pub fn rebalance_obstacle(&self) -> Option<String> {
         let wait = "Wait until `starling admin status` shows no such node, and no ranges are moving";
-        if self.rebalance().is_some_and(|rebalance| !rebalance.has_ended) {
-            Some(
+        if let Some(rebalance) = self.rebalance().filter(|rebalance| !rebalance.has_ended) {
+            Some(if rebalance.former.is_empty() {
+                "the ranges of the last rebalance have not arrived yet. Wait for that with `starling admin cleanup`"
+                    .into()
+            } else {
                 "the last rebalance is still moving ranges. Wait for it, or run `starling admin rebalance --abort`"
-                    .into(),
-            )
+                    .into()
+            })
         } else if !self.joining.is_empty() || !self.leaving.is_empty() || !self.lost.is_empty() {
             Some(format!("a node is joining, leaving or excluded. {wait}"))
         } else {

@@ -9,6 +9,8 @@ use starling_links::private_addresses::AddressPair;
 use starling_ring::gossip::StateKey;
 use starling_ring::{HostId, Member};
 
+use crate::server::platform::operations::OperationId;
+
 /// Members and nodes on their way in. There is no cluster state before this node is a member; shares of the ring are not known
 /// then.
 pub fn status_of(log: &LogStatus, cluster: Option<&ClusterState>, is_level: bool) -> Value {
@@ -43,6 +45,10 @@ pub fn status_of(log: &LogStatus, cluster: Option<&ClusterState>, is_level: bool
         },
         "nodes": nodes,
         "level": is_level,
+        "rebalance": metadata.rebalance().filter(|rebalance| !rebalance.has_ended).map(|rebalance| {
+            let operation = OperationId::Rebalance { epoch: rebalance.epoch }.to_string();
+            json!({ "operation": operation, "aborted": rebalance.is_aborted })
+        }),
     })
 }
 

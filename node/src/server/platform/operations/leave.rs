@@ -15,8 +15,7 @@ pub(super) fn report(log: &LogStatus, host: HostId, epoch: u64) -> Report {
         other == host || movements.any(|movement| movement.involves(host) && movement.incomplete.contains(&other))
     };
     let outcome = match metadata.member_state(host) {
-        // This node's copy of the log does not reach the start of the operation yet.
-        _ if metadata.epoch() < epoch => Outcome::Running,
+        _ if metadata.epoch() < epoch => before_its_epoch(epoch),
         // The log forgets a joining node that is removed.
         MemberState::Left | MemberState::Unknown => Outcome::Done,
         MemberState::Replaced => Outcome::Failed(format!("{host} was replaced by another node before it had left")),
@@ -29,6 +28,11 @@ pub(super) fn report(log: &LogStatus, host: HostId, epoch: u64) -> Report {
         outcome,
         progress: json!({ "host_id": host.to_string(), "ranges_moving": ranges_moving, "position": position }),
     }
+}
+
+/// The state of an operation that this node's copy of the log does not reach. The node may lag, or the id may be wrong.
+pub(super) fn before_its_epoch(epoch: u64) -> Outcome {
+    Outcome::Stalled(format!("this node's log has not reached epoch {epoch}, so the operation's id may be wrong"))
 }
 
 /// The reason why ranges cannot move at present, if there is one. `is_awaited` tells the nodes that they need.

@@ -7,7 +7,7 @@ pub mod changes;
 pub(crate) mod cidr_groups;
 mod id;
 mod leave;
-mod rebalance;
+pub(in crate::server) mod rebalance;
 pub mod repairs;
 
 use std::collections::VecDeque;
@@ -125,7 +125,10 @@ impl Operations {
         let no_cluster = || Refused::new(StatusCode::MISDIRECTED_REQUEST, "this node belongs to no cluster yet");
         match id {
             OperationId::Rebalance { epoch } => {
-                Ok(rebalance::report(&node.epoch_log.status().ok_or_else(no_cluster)?, epoch).to_json(id, "rebalance"))
+                let report = rebalance::report(&node.epoch_log.status().ok_or_else(no_cluster)?, epoch);
+                let unknown =
+                    "the cluster does not know this operation: it keeps only the outcome of its latest rebalance";
+                Ok(report.ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, unknown))?.to_json(id, "rebalance"))
             }
             OperationId::Leave { host, epoch } => {
                 let report = leave::report(&node.epoch_log.status().ok_or_else(no_cluster)?, host, epoch);

@@ -8,6 +8,7 @@ use starling_cluster::MemberState;
 use starling_ring::ReplicationStrategy;
 
 use super::{Problem, Reports, Severity};
+use crate::server::platform::operations::rebalance;
 
 pub(super) fn problems(node: &Node) -> Vec<Problem> {
     // A node that is starting has not heard from the others yet.
@@ -43,7 +44,15 @@ pub(super) fn problems(node: &Node) -> Vec<Problem> {
     });
     let keyspaces =
         cluster.metadata.schema.keyspaces.values().filter_map(|keyspace| unavailability(&cluster, keyspace));
-    faulty.chain(no_majority).chain(keyspaces).collect()
+    let stalled_rebalance = rebalance::stall(&log).map(|cause| Problem {
+        summary: "The rebalance cannot continue".to_owned(),
+        detail: format!("Its ranges do not move, because {cause}."),
+        manual: "procedures/rebalance.md",
+        severity: Severity::Warning,
+        is_own: false,
+        host_id: None,
+    });
+    faulty.chain(no_majority).chain(keyspaces).chain(stalled_rebalance).collect()
 }
 
 /// Only the member that has made the last plan reports this problem.
