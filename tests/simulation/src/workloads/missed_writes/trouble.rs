@@ -153,7 +153,7 @@ impl Troublemaker {
     pub fn verify_after_faults(&mut self, world: &World) {
         if world.phase == Phase::Convergence && std::mem::take(&mut self.needs_verification) {
             let lives = world.machines.iter().filter_map(|machine| machine.life.as_ref());
-            lives.for_each(|life| _ = life.node.anti_entropy.verify_now(|_| true));
+            lives.for_each(|life| life.node.anti_entropy.verify_now(|_| true));
         }
     }
 
