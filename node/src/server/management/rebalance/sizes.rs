@@ -144,7 +144,7 @@ pub(super) async fn gather(
     Ok(by_replication.iter().map(|nodes| combine(nodes)).collect())
 }
 
-/// The replicas of a piece have to divide it alike, so the shape that one of them has measured counts for all.
+/// [`Dataset::measured`] needs the same bounds from all replicas of a piece, so one replica's shape divides that piece on every replica.
 fn combine(nodes: &[DatasetSizes]) -> Dataset {
     let shapes = BTreeMap::from_iter(nodes.iter().flat_map(|node| node.shapes.iter().cloned()));
     let pieces = Vec::from_iter(nodes.iter().map(|node| shapes::divide(&node.pieces, &shapes)));

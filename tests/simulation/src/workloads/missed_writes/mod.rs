@@ -27,7 +27,7 @@ pub(crate) struct MissedWrites {
     trouble: Troublemaker,
     oracle: Oracle,
     statements: Statements,
-    /// What each client's statement in flight promises.
+    /// For each client, the [`Promise`] of its statement in flight.
     in_flight: BTreeMap<usize, Promise>,
 }
 

@@ -21,7 +21,7 @@ const FUTURE_US: i64 = 300_000_000;
 /// The least time between the two writes of a row that is both deleted and inserted, in microseconds.
 const SECOND_WRITE_AFTER_US: u64 = 6_000_000;
 
-/// What an acknowledgement promises about the end of the run.
+/// The state that a row must have at the end of the run, if its statement is acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Promise {
     /// The row with this key is in the table with this number.
